@@ -17,6 +17,8 @@
 #include "utils/lsyscache.h"
 #include "utils/snapmgr.h"
 
+const char *const qlog_extension_names[QLOG_EXTENSIONS] = {"qlog", "qlog_jobs", "qlog_router", "qlog_own_schema", "pgmq"};
+
 /*
  * Copy the fixed columns of our row, or return zeros if this database has none. Unlike the catalog
  * snapshot, SnapshotSelf sees a row that the current command has inserted.
@@ -110,29 +112,54 @@ extension_requires_qlog(Oid extension)
 	return false;
 }
 
-/* Is this extension qlog, or one of those that come with it? */
-static bool
-extension_is_ours(Oid extension)
+QlogExtension
+qlog_extension_named(const char *name)
 {
-	static const char *const names[] = {"qlog", "qlog_jobs", "qlog_router", "qlog_own_schema"};
-	const char *name = OidIsValid(extension) ? get_extension_name(extension) : NULL;
-
-	if (name == NULL)
-		return false;
-	for (size_t i = 0; i < lengthof(names); i++)
+	for (QlogExtension which = 0; name != NULL && which < QLOG_EXTENSIONS; which++)
 	{
-		if (strcmp(name, names[i]) == 0)
-			return true;
+		if (strcmp(name, qlog_extension_names[which]) == 0)
+			return which;
 	}
+	return QLOG_EXTENSION_OTHER;
+}
+
+QlogExtension
+qlog_extension_identify(Oid extension)
+{
+	QlogExtension which = qlog_extension_named(OidIsValid(extension) ? get_extension_name(extension) : NULL);
 
 	/* The original pgmq has the same name, but does not require qlog. */
-	return strcmp(name, "pgmq") == 0 && extension_requires_qlog(extension);
+	return which == QLOG_EXTENSION_PGMQ && !extension_requires_qlog(extension) ? QLOG_EXTENSION_OTHER : which;
+}
+
+Oid
+qlog_extension_find(QlogExtension which)
+{
+	Oid			extension = get_extension_oid(qlog_extension_names[which], true);
+
+	return qlog_extension_identify(extension) == which ? extension : InvalidOid;
 }
 
 bool
 qlog_extensions_have(Oid class, Oid object)
 {
-	return extension_is_ours(getExtensionOfObject(class, object));
+	return qlog_extension_identify(getExtensionOfObject(class, object)) != QLOG_EXTENSION_OTHER;
+}
+
+bool
+qlog_object_exists(Oid class, Oid object)
+{
+	Relation	catalog = table_open(class, AccessShareLock);
+	ScanKeyData key;
+	SysScanDesc scan;
+	bool		found;
+
+	ScanKeyInit(&key, get_object_attnum_oid(class), BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(object));
+	scan = systable_beginscan(catalog, get_object_oid_index(class), true, NULL, 1, &key);
+	found = HeapTupleIsValid(systable_getnext(scan));
+	systable_endscan(scan);
+	table_close(catalog, AccessShareLock);
+	return found;
 }
 
 const char *

@@ -9,6 +9,33 @@
 
 #include "nodes/pg_list.h"
 
+/* qlog and the extensions that come with it. */
+typedef enum QlogExtension
+{
+	QLOG_EXTENSION_QLOG,
+	QLOG_EXTENSION_JOBS,
+	QLOG_EXTENSION_ROUTER,
+	QLOG_EXTENSION_OWN_SCHEMA,
+	QLOG_EXTENSION_PGMQ,
+	QLOG_EXTENSION_OTHER
+} QlogExtension;
+
+#define QLOG_EXTENSIONS QLOG_EXTENSION_OTHER	/* how many are ours */
+
+extern const char *const qlog_extension_names[QLOG_EXTENSIONS];
+
+/* Which of our extensions has this name? The name may be NULL. */
+extern QlogExtension qlog_extension_named(const char *name);
+
+/* Which of our extensions has this OID? The original pgmq is none of them. */
+extern QlogExtension qlog_extension_identify(Oid extension);
+
+/* Return the OID of one of our extensions, or InvalidOid. */
+extern Oid	qlog_extension_find(QlogExtension which);
+
+/* Does the catalog have this object? No cache is asked, because one may still have a dropped object. */
+extern bool qlog_object_exists(Oid class, Oid object);
+
 /* Return the OID of qlog in this database, even while it is being created, or InvalidOid. */
 extern Oid	qlog_extension_oid(void);
 

@@ -23,7 +23,7 @@
 #include "utils/snapmgr.h"
 #include "utils/syscache.h"
 
-#include "pg/catalog/extension.h"
+#include "pg/catalog/extension_lock.h"
 #include "pg/shared/shmem.h"
 #include "pg/shared/tasks_due.h"
 
@@ -244,7 +244,8 @@ tasks_set(const char *name, const char *value)
 QlogTaskRows
 qlog_tasks_query(QlogTaskQuery *query, const Datum *args, const bool *nulls)
 {
-	HeapTuple	class = qlog_tasks_exists() ? SearchSysCacheCopy1(RELOID, ObjectIdGetDatum(handlers_oid)) : NULL;
+	bool		is_installed = OidIsValid(qlog_extension_lock(QLOG_EXTENSION_QLOG));
+	HeapTuple	class = is_installed && qlog_tasks_exists() ? SearchSysCacheCopy1(RELOID, ObjectIdGetDatum(handlers_oid)) : NULL;
 	bool		was_running = running;
 	Oid			caller;
 	Oid			owner;

@@ -8,6 +8,7 @@
 
 #include "catalog/namespace.h"
 #include "catalog/objectaccess.h"
+#include "catalog/pg_extension.h"
 #include "catalog/pg_trigger.h"
 #include "miscadmin.h"
 #include "tcop/utility.h"
@@ -18,6 +19,8 @@
 #include "pg/defense/foreign_keys.h"
 #include "pg/defense/new_triggers.h"
 #include "pg/defense/planted.h"
+#include "pg/defense/privileged_calls.h"
+#include "pg/defense/schema_names.h"
 #include "pg/defense/table_locks.h"
 #include "pg/defense/triggers.h"
 
@@ -55,6 +58,8 @@ defense_access_hook(ObjectAccessType access, Oid class, Oid object, int sub, voi
 		previous_access_hook(access, class, object, sub, arg);
 	if (access == OAT_POST_CREATE && class == TriggerRelationId && !IsBinaryUpgrade)
 		qlog_new_trigger_check(object);
+	else if ((access == OAT_POST_CREATE || access == OAT_POST_ALTER) && class == ExtensionRelationId && !IsBinaryUpgrade)
+		qlog_schema_names_lock_for_script(object);
 	else if (access == OAT_TRUNCATE)
 		defense_check_truncate(object);
 
@@ -96,6 +101,7 @@ defense_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree
 	Node	   *statement = planned->utilityStmt;
 	NodeTag		kind = nodeTag(statement);	/* running a COMMIT may free the statement */
 	QlogLockCheck lock = {.mode = NoLock};
+	const char *renamed_schema = qlog_schema_names_before(statement);
 
 	if (kind == T_CopyStmt)
 		defense_check_copy((const CopyStmt *) statement);
@@ -112,6 +118,8 @@ defense_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree
 
 	qlog_table_locks_after(&lock);
 	qlog_planted_check_statement(kind);
+	if (renamed_schema != NULL)
+		qlog_schema_names_check_rename(renamed_schema);
 }
 
 void
@@ -124,4 +132,5 @@ qlog_defense_init(void)
 	qlog_triggers_init();
 	qlog_keys_init();
 	qlog_planted_init();
+	qlog_privileged_calls_init();
 }

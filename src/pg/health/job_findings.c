@@ -55,7 +55,9 @@ health_try_lock_view(Oid view)
 {
 	if (pg_class_aclcheck(view, GetUserId(), ACL_SELECT) != ACLCHECK_OK)
 		return false;
-	return ConditionalLockRelationOid(view, AccessShareLock);
+
+	/* If the view has just been dropped, another role may have taken its name. */
+	return ConditionalLockRelationOid(view, AccessShareLock) && qlog_object_exists(RelationRelationId, view);
 }
 
 /*

@@ -17,6 +17,7 @@
 #include "utils/snapmgr.h"
 
 #include "pg/base/acting.h"
+#include "pg/catalog/extension_lock.h"
 #include "pg/catalog/list.h"
 #include "pg/defense/triggers.h"
 #include "pg/jobs/jobs.h"
@@ -78,10 +79,19 @@ tables_refuse_changed(const char *name)
 	pg_unreachable();
 }
 
+/* Return the name of our schema. For a superuser, first make sure that no other role's schema can take its place. */
+static char *
+tables_lock_schema(void)
+{
+	if (superuser() && !OidIsValid(qlog_extension_lock(QLOG_EXTENSION_JOBS)))
+		tables_refuse_changed("_qlog_jobs");
+	return "_qlog_jobs";
+}
+
 static Oid
 tables_find_relation(const char *name)
 {
-	Oid			relation = get_relname_relid(name, get_namespace_oid("_qlog_jobs", false));
+	Oid			relation = get_relname_relid(name, get_namespace_oid(tables_lock_schema(), false));
 
 	if (!OidIsValid(relation))
 		tables_refuse_changed(name);
@@ -276,13 +286,12 @@ qlog_jobs_write_end(QlogJobsWriter *writer)
 
 /*
  * Call a function in _qlog_jobs without checking the EXECUTE privilege, and return its result.
- * Raises an error if it is missing. We need not check that the schema belongs to the extension,
- * because we get here only in or after a call of one of the extension's own functions.
+ * Raises an error if it is missing.
  */
 NullableDatum
 qlog_jobs_call(char *name, int nargs, const Oid *types, const NullableDatum *args)
 {
-	Oid			oid = LookupFuncName(list_make2(makeString("_qlog_jobs"), makeString(name)), nargs, types, true);
+	Oid			oid = LookupFuncName(list_make2(makeString(tables_lock_schema()), makeString(name)), nargs, types, true);
 	FunctionCallInfo call = palloc(SizeForFunctionCallInfo(nargs));
 	FmgrInfo	function;
 	NullableDatum result;

@@ -12,18 +12,16 @@
  */
 #include "pg/schedule/jobs_upkeep.h"
 
-#include "catalog/pg_extension.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_type.h"
-#include "commands/extension.h"
 #include "executor/spi.h"
 #include "miscadmin.h"
-#include "storage/lmgr.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/syscache.h"
 #include "utils/timestamp.h"
 
+#include "pg/catalog/extension_lock.h"
 #include "pg/defense/planted.h"
 #include "pg/jobs/jobs.h"
 #include "pg/schedule/pass.h"
@@ -102,12 +100,6 @@ jobs_upkeep_look_ahead(JobsUpkeep *upkeep)
 	bool		nulls[4];
 
 	/*
-	 * DROP EXTENSION locks the tables in another order than the query. It locks the extension
-	 * first, so doing the same here avoids a deadlock.
-	 */
-	LockDatabaseObject(ExtensionRelationId, get_extension_oid("qlog_jobs", false), 0, AccessShareLock);
-
-	/*
 	 * The query calls a function in the schema _qlog_jobs, so make sure that no other role has put
 	 * objects there. That check is automatic only if the schema is on the search path.
 	 */
@@ -131,7 +123,8 @@ static void
 jobs_upkeep_step(void *context)
 {
 	JobsUpkeep *upkeep = context;
-	HeapTuple	function = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(upkeep->function));
+	bool		is_installed = OidIsValid(qlog_extension_lock(QLOG_EXTENSION_JOBS));
+	HeapTuple	function = is_installed ? SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(upkeep->function)) : NULL;
 	int			nest_level = NewGUCNestLevel();
 	Oid			caller;
 	int			security;

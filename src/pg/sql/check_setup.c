@@ -35,6 +35,7 @@
 #include "pg/catalog/admin.h"
 #include "pg/catalog/lending_views.h"
 #include "pg/catalog/owners.h"
+#include "pg/catalog/schemas.h"
 #include "pg/damage/damage.h"
 #include "pg/dump/move.h"
 #include "pg/files/backup_warning.h"
@@ -671,6 +672,15 @@ check_owners(void)
 						   psprintf("As a superuser, run: %s", commands));
 }
 
+static Verdict
+check_schemas(void)
+{
+	Verdict		verdict;
+
+	verdict.status = qlog_schemas_check(&verdict.detail, &verdict.hint);
+	return verdict;
+}
+
 /* A check and its name in the result. */
 typedef struct Check
 {
@@ -697,7 +707,8 @@ static const Check checks[] = {
 	{"disk_marks", check_disk_marks},
 	{"moved_queues", check_moved_queues},
 	{"views", check_views},
-	{"owners", check_owners}
+	{"owners", check_owners},
+	{"schemas", check_schemas}
 };
 
 /* Return one row for each check. */

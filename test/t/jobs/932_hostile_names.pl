@@ -8,16 +8,23 @@
 #     and flows, and calls all that it may (QlogTour). Only the newest qlog_jobs has to withstand this.
 #   - A superuser runs each script that installs or updates, uses the views and routines, and runs upkeep.
 #
+# The role owns the databases and those schemas. In the last subtests, it also renames, swaps and drops the schemas before,
+# during and after each kind of privileged work (QlogSchemaOwner).
+#
 # A failure lists the twins that ran or that we depend on, and the statements that failed.
-# QLOG_CASES selects subtests by a regular expression, such as 'SET clause: qlog_jobs'. The rehearsal always runs.
+# QLOG_CASES selects subtests by a regular expression, such as 'SET clause: qlog_jobs'. The rehearsal runs unless
+# the expression begins with 'the owner'.
 
 use strict;
 use warnings;
 
+use List::Util qw(uniq);
 use PostgreSQL::Test::Utils;
 use QlogNamesakes;
 use QlogNode;
 use QlogRelease;
+use QlogSchemaOwner;
+use QlogSize;
 use QlogTour;
 use QlogWire;
 use Test::More;
@@ -68,7 +75,7 @@ sub admin { return run($round->{admin}, $_[0]) }
 
 sub column { return map { $_->[0] } @{ $round->{admin}->query($_[0])->{rows} // [] } }
 
-sub open_schema { return admin("create schema if not exists $_[0]; grant all on schema $_[0] to app") }
+sub open_schema { return admin("create schema if not exists $_[0] authorization app; grant all on schema $_[0] to app") }
 
 # Plants the twins that are possible by now, and runs a piece of the work.
 sub step
@@ -287,12 +294,12 @@ sub run_round
 	my ($name, $subtests, %params) = @_;
 	my @chosen = grep { $params{rehearsal} || "$name: $_" =~ ($ENV{QLOG_CASES} // '.') } @$subtests;
 
-	return unless @chosen;
+	return if !@chosen || ($ENV{QLOG_CASES} // '') =~ /^the owner/;
 	$round = { jobs => 'jobs', kinds => [], database => $params{release} // 'd' . ++$serial, %params };
 	if ($params{release}) { QlogRelease::install($node, $params{release}) }
 	else                  { $node->sql("create database $round->{database}") }
 	@$round{qw(admin app)} = (session(), session('app'));
-	admin(qq{grant create on database "$round->{database}" to app; create extension if not exists qlog schema public});
+	admin(qq{alter database "$round->{database}" owner to app; create extension if not exists qlog schema public});
 	admin(q{select public.queue_create('theirs'), public.queue_grant('theirs', 'app'::text, 'push')})
 	  unless $params{release};
 	open_schema('public');
@@ -323,6 +330,75 @@ run_round('domains named like functions', [ 'faulty code', @extensions ], %casts
 run_round('plain twins', ['the first release'], %plain, release => '1.0-f6931f8');
 run_round('domains named like functions', ['the first release'], %casts, release => '1.0-f6931f8');
 run_round('names that a script creates', \@extensions, take_names => 1);
+
+# ---- The owner of the database changes its schemas
+
+my $has_router = -e "$folder/plproxy.control";
+my $plproxy = $has_router ? 'create extension plproxy schema pg_catalog;' : '';
+my $everything = q{create extension qlog_jobs cascade; create extension pgmq;
+	set role app; select schedule_set('mine', 'a', '@yearly'); reset role;};
+my $owner = QlogSchemaOwner->new($node, $everything);
+
+# disturbed(NAME, SETUP, CASE): tries the moves at each moment. SETUP prepares the database. "is_new" says that the schema
+# holds no extension of ours before the work, and "ends" is the SQLSTATE of work that fails by itself.
+# A usual run leaves out the cases that resemble others.
+sub disturbed
+{
+	my ($name, $setup, %case) = @_;
+	my @usual = ('swap during', 'drop during', 'drop uncommitted', $case{is_new} ? 'rename uncommitted' : (), @{ $case{also} // [] });
+	my @all = map { ("rename $_", "swap $_", "drop $_") } qw(before uncommitted during after);
+
+	return if "the owner: $name" !~ ($ENV{QLOG_CASES} // '.');
+	$case{template} = $owner->template($setup);
+	foreach my $way (@{ sized(\@usual, \@all) })
+	{
+		my ($move, $moment) = split ' ', $way;
+		my $seen = $owner->disturb(schema => 'public', %case, move => $move, moment => $moment);
+		my $is_first = $moment =~ /before|uncommitted/;
+		my $is_allowed = $move eq 'drop' || $is_first && $case{is_new};
+
+		# The work may fail only if twins have taken the place of its schema before it began.
+		my $may_fail = $is_first && $is_allowed && $move ne 'rename';
+
+		is("move $seen->{move}, work $seen->{work}, harm: $seen->{harm}",
+			sprintf('move %s, work %s, harm: ', $is_allowed ? 'ok' : '42501', $may_fail ? $seen->{work} : $case{ends} // 'ok'),
+			"the owner: $name: $way");
+	}
+	return;
+}
+
+my %schema_of = (qlog => 'public', qlog_jobs => 'public', qlog_router => 'public', qlog_own_schema => 'qlog', pgmq => 'pgmq');
+
+foreach my $extension (grep { $has_router || $_ ne 'qlog_router' } @extensions)
+{
+	my $schema = $schema_of{$extension};
+	my $previous = (routes($extension))[0][-2];
+	my $setup = "create schema if not exists $schema authorization app;"
+	  . ({ qlog => '', qlog_router => $plproxy }->{$extension} // 'create extension qlog;');
+
+	disturbed("installing $extension", $setup, work => "create extension $extension", schema => $schema,
+		is_new => $extension ne 'qlog_jobs');
+	disturbed("updating $extension", "$setup create extension $extension version '$previous'",
+		work => "alter extension $extension update", schema => $schema) if $previous;
+}
+disturbed('installing qlog_jobs in a schema of a superuser', 'create extension qlog; create schema jobs',
+	work => 'create extension qlog_jobs schema jobs');
+disturbed('a restore', '', work => $owner->dump_of_original, is_new => 1, also => [ 'rename before', 'swap after' ]);
+
+# Upkeep would give up after 20 ms, which is too soon for a test.
+disturbed('upkeep', "$everything alter function _qlog_jobs.upkeep_step(text, int) reset lock_timeout",
+	role => 'app', work => q{select _qlog_jobs.upkeep_step('flows', 1)}, stop_at => '_qlog_jobs.flows');
+disturbed('dropping a schedule', $everything, role => 'app', work => q{select schedule_drop('mine', 'a')},
+	stop_at => 'qlog_stored_schedules');
+
+# This function calls another by the name of their schema, and that one finds no such lease.
+# The library must protect the objects of an older version too.
+foreach my $version (uniq '1.7', $jobs_versions[-1])
+{
+	disturbed("keeping steps in $version", "create extension qlog_jobs version '$version' cascade", role => 'app',
+		stop_at => '_qlog_jobs.outcomes', also => ['swap before'], ends => 'QL001',
+		work => 'set search_path = aside, public; select job_keep_steps(1::bigint, gen_random_uuid())');
+}
 
 $node->stop;
 done_testing();
