@@ -7,6 +7,9 @@
 #include "access/genam.h"
 #include "access/htup_details.h"
 #include "access/table.h"
+#include "access/xact.h"
+#include "catalog/pg_depend.h"
+#include "catalog/pg_extension.h"
 #include "catalog/pg_init_privs.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_type.h"
@@ -15,8 +18,11 @@
 #include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
+#include "utils/regproc.h"
 #include "utils/rel.h"
 #include "utils/syscache.h"
+
+#include "pg/catalog/schemas.h"
 
 /* Does the ACL have an item for exactly this grantee? The ACL may be NULL. */
 static bool
@@ -132,4 +138,76 @@ qlog_admin_check(FunctionCallInfo fcinfo, Oid role)
 				 errhint("A superuser can run: GRANT %s TO %s;", GetUserNameFromId(role, false),
 						 quote_identifier(GetUserNameFromId(GetUserId(), false)))));
 	ReleaseSysCache(function);
+}
+
+List *
+qlog_admin_before_revoke(const Node *statement)
+{
+	const GrantStmt *revoke = (const GrantStmt *) statement;
+	List	   *schemas;
+	List	   *roles = NIL;
+
+	if (!IsA(statement, GrantStmt) || revoke->is_grant || (revoke->objtype != OBJECT_FUNCTION && revoke->objtype != OBJECT_ROUTINE))
+		return NIL;
+	schemas = qlog_schemas_of(QLOG_EXTENSION_QLOG);
+	for (int i = 0; schemas != NIL && i < list_length(revoke->grantees); i++)
+	{
+		const RoleSpec *grantee = list_nth(revoke->grantees, i);
+		Oid			role = grantee->roletype == ROLESPEC_PUBLIC ? ACL_ID_PUBLIC : get_rolespec_oid(grantee, false);
+
+		if (admin_granted_everything(linitial_oid(schemas), role))
+			roles = list_append_unique_oid(roles, role);
+	}
+	return roles;
+}
+
+/* Has our script closed this function to PUBLIC, and a later GRANT given it to the role? */
+static bool
+admin_was_granted(Oid function, Oid role)
+{
+	Acl		   *initial = admin_initial_acl(function);
+	HeapTuple	row = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(function));
+
+	if (row == NULL || initial == NULL || admin_acl_names(initial, ACL_ID_PUBLIC))
+		return false;
+	return admin_acl_names(admin_function_acl(row), role) && !admin_acl_names(initial, role);
+}
+
+/* Warn if the role has grants on functions for administrators. */
+static void
+admin_warn_of_grants(Oid role)
+{
+	const char *name = role == ACL_ID_PUBLIC ? "PUBLIC" : quote_identifier(GetUserNameFromId(role, false));
+	List	   *members = qlog_dependents_of(ExtensionRelationId, qlog_extension_oid());
+	StringInfo	functions = makeStringInfo();
+	ListCell   *cell;
+
+	foreach(cell, members)
+	{
+		Form_pg_depend member = lfirst(cell);
+
+		if (member->classid == ProcedureRelationId && admin_was_granted(member->objid, role))
+			appendStringInfo(functions, "%s%s", functions->len > 0 ? ", " : "", format_procedure(member->objid));
+	}
+	if (functions->len > 0)
+		ereport(WARNING,
+				(errmsg("%s can now call functions of qlog for administrators", name),
+				 errdetail("A grant on all functions does not count for these, but what is left of it looks like grants on single functions."),
+				 errhint("Run: REVOKE EXECUTE ON FUNCTION %s FROM %s;", functions->data, name)));
+}
+
+void
+qlog_admin_after_revoke(const List *roles)
+{
+	List	   *schemas;
+
+	if (roles == NIL)
+		return;
+	CommandCounterIncrement();
+	schemas = qlog_schemas_of(QLOG_EXTENSION_QLOG);
+	for (int i = 0; schemas != NIL && i < list_length(roles); i++)
+	{
+		if (!admin_granted_everything(linitial_oid(schemas), list_nth_oid(roles, i)))
+			admin_warn_of_grants(list_nth_oid(roles, i));
+	}
 }

@@ -18,6 +18,7 @@
 #include "tcop/utility.h"
 
 #include "pg/base/citus.h"
+#include "pg/catalog/admin.h"
 #include "pg/catalog/drop_owned.h"
 #include "pg/catalog/namesakes.h"
 #include "pg/catalog/old_grants.h"
@@ -167,6 +168,7 @@ utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
 
 	/* Running a statement may change it or free it, so the follow-up needs a copy. */
 	Node	   *copy = utility_needs_follow_up(planned->utilityStmt) ? copyObjectImpl(planned->utilityStmt) : NULL;
+	List	   *blanket_grantees = qlog_admin_before_revoke(planned->utilityStmt);
 
 	utility_prepare(planned->utilityStmt, context == PROCESS_UTILITY_TOPLEVEL);
 	planned = utility_amend(planned);
@@ -175,6 +177,7 @@ utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
 	next(planned, text, read_only_tree, context, params, environment, receiver, completion);
 	if (copy != NULL)
 		utility_follow_up(copy);
+	qlog_admin_after_revoke(blanket_grantees);
 }
 
 void

@@ -41,6 +41,21 @@ is(allowed('member'), 'qlog_files qlog_repair qlog_stat_reset', 'a grant of sing
 $node->sql('revoke execute on function qlog_files from public; revoke execute on function qlog_repair from anon');
 is(allowed('anon'), '', 'revoking one function does not make the other default privileges count');
 
+# A REVOKE can make the rest of a grant on all functions look like single grants.
+sub warning_of { return ($node->psql('postgres', $_[0]))[2] }
+foreach my $case ([qw(qlog_repair blanket)], [qw(qlog_version blanket)], [qw(qlog_repair PUBLIC)])
+{
+	my ($function, $grantee) = @$case;
+	my ($repair) = warning_of("grant execute on all functions in schema public to $grantee; revoke all on routine $function from $grantee")
+	  =~ /WARNING: +$grantee can now call functions of qlog for administrators.*HINT: +Run: (.*)/s;
+
+	ok($repair, "revoking $function from $grantee warns");
+	is(warning_of($repair) . allowed('blanket'), '', 'and the statement in the hint closes all');
+}
+is(warning_of(q{grant execute on all functions in schema public to blanket; revoke execute on function qlog_files from blanket;
+	revoke execute on all functions in schema public from blanket; revoke execute on function qlog_repair from chosen}),
+	'', 'a REVOKE that opens nothing is silent');
+
 $node->sql(q{create role shop; create role shop_login in role shop; create role pusher; create role manager; create role reader in role pg_read_all_data;
 	select queue_create('q', '{"trace_every": 1}'), queue_grant('q', 'shop', 'push'), queue_grant('q', 'pusher', 'push'), queue_grant('q', 'manager', 'push, manage');
 	select queue_push('q', '{"card": 4111}'); select queue_reject(lease_id, reason => 'row contains (4111)') from queue_pop('q')});
