@@ -52,6 +52,13 @@ is(told('alter schema aside rename to pgmq; select pgmq._dump_messages()'), '', 
 is(told(q{alter schema qlog rename to aside; select aside.schedule_drop('q', 'a') from aside.queue_create('q');
 	alter schema aside rename to qlog}), '', 'qlog itself works under any name');
 
+SKIP:
+{
+	skip 'PL/Proxy is not installed', 1 unless $node->sql(q{select count(*) from pg_available_extensions where name = 'plproxy'});
+	like(told('begin; create schema router; create extension qlog_router schema router cascade; alter schema router rename to aside; rollback'),
+		qr/WARNING:.*"qlog_router" does not work.*back to router\./s, 'the router depends on its name too');
+}
+
 my $odd = '"Jobs FROM a.b"';
 $node->sql("drop extension qlog_jobs; create schema $odd authorization team; create extension qlog_jobs schema $odd version '1.3'");
 foreach my $version (split /\n/, $node->sql(q{select version from pg_available_extension_versions
