@@ -36,6 +36,7 @@
 #include "pg/shared/gate.h"
 #include "pg/sql/push.h"
 #include "pg/table/table.h"
+#include "pg/table/table_dump.h"
 
 #include "core/format/number.h"
 
@@ -122,16 +123,14 @@ copy_match_column(CopyTable *table, Relation relation, Form_pg_attribute column)
 	copy_refuse_table(relation, psprintf("Column \"%s\" is not an argument of queue_push().", name));
 }
 
-/* Check the table's definition, before a COPY or before the first row is routed to the table. */
-static void
-copy_begin_insert(ModifyTableState *modify, ResultRelInfo *result)
+/* Check the table's definition, and return the state of the statement. */
+static CopyTable *
+copy_open_table(Relation relation)
 {
-	Relation	relation = result->ri_RelationDesc;
 	TupleDesc	desc = RelationGetDescr(relation);
 	List	   *options = GetForeignTable(RelationGetRelid(relation))->options;
 	CopyTable  *table = palloc0(sizeof(CopyTable));
 
-	(void) modify;
 	for (int i = 0; i < desc->natts; i++)
 		if (!TupleDescAttr(desc, i)->attisdropped)
 			copy_match_column(table, relation, TupleDescAttr(desc, i));
@@ -146,10 +145,34 @@ copy_begin_insert(ModifyTableState *modify, ResultRelInfo *result)
 	if (options != NIL)
 		table->args[QLOG_PUSH_QUEUE] = (NullableDatum) {CStringGetTextDatum(defGetString(linitial(options))), false};
 	table->restores = qlog_restore_is_running();
-	result->ri_FdwState = table;
 
 	/* A large load frees and refills this memory at every spill, and for every part of its commit. */
 	qlog_keep_memory(qlog_transaction_memory_bytes());
+	return table;
+}
+
+/*
+ * This runs before a COPY, or before the first row is routed to the table. A restore waits for the
+ * first row, because a dump leaves a further table with unsuitable columns empty.
+ */
+static void
+copy_begin_insert(ModifyTableState *modify, ResultRelInfo *result)
+{
+	(void) modify;
+	result->ri_FdwState = qlog_restore_is_running() ? NULL : copy_open_table(result->ri_RelationDesc);
+}
+
+static CopyTable *
+copy_table_of(EState *estate, ResultRelInfo *result)
+{
+	if (result->ri_FdwState == NULL)
+	{
+		MemoryContext caller = MemoryContextSwitchTo(estate->es_query_cxt);
+
+		result->ri_FdwState = copy_open_table(result->ri_RelationDesc);
+		MemoryContextSwitchTo(caller);
+	}
+	return result->ri_FdwState;
 }
 
 static void
@@ -163,13 +186,14 @@ copy_begin_modify(ModifyTableState *modify, ResultRelInfo *result, List *private
 
 /* Prepare a queue for a message of a dump. A table with the column "queue" restores one queue after the other. */
 static void
-copy_begin_restore(CopyTable *table, Datum queue, bool keeps_id)
+copy_begin_restore(CopyTable *table, Relation relation, Datum queue, bool keeps_id)
 {
 	QlogName	name = qlog_queue_name(queue);
 
 	qlog_restore_before_message(name);
 	if (strlen(table->announced) == name.len && memcmp(table->announced, name.text, name.len) == 0)
 		return;
+	qlog_table_restore_queue(RelationGetRelid(relation), name);
 	qlog_jobs_note_restore(queue, keeps_id);
 	snprintf(table->announced, sizeof(table->announced), "%.*s", QLOG_NAME(name));
 }
@@ -187,7 +211,7 @@ copy_history(const CopyTable *table, Datum id, QlogHistory *history)
 static TupleTableSlot *
 copy_push_row(EState *estate, ResultRelInfo *result, TupleTableSlot *slot, TupleTableSlot *plan_slot)
 {
-	CopyTable  *table = result->ri_FdwState;
+	CopyTable  *table = copy_table_of(estate, result);
 	NullableDatum *args = table->args;
 	MemoryContext caller = MemoryContextSwitchTo(GetPerTupleMemoryContext(estate));
 	uint8		id[QLOG_UUID_SIZE];
@@ -219,7 +243,7 @@ copy_push_row(EState *estate, ResultRelInfo *result, TupleTableSlot *slot, Tuple
 	if (keeps_id)
 		copy_history(table, slot->tts_values[table->id - 1], &history);
 	if (table->restores)
-		copy_begin_restore(table, args[QLOG_PUSH_QUEUE].value, keeps_id);
+		copy_begin_restore(table, result->ri_RelationDesc, args[QLOG_PUSH_QUEUE].value, keeps_id);
 	staged = qlog_push_args(args, binary ? BYTEAOID : table->types[QLOG_PUSH_PAYLOAD], keeps_id ? &history : NULL, &table->first_due, id);
 	if (staged && keeps_id)
 		qlog_jobs_permit_import(qlog_queue_name(args[QLOG_PUSH_QUEUE].value), PointerGetDatum(id), table->restores);

@@ -68,7 +68,10 @@ extern const char *qlog_table_view_name(QlogTableView view);
 
 extern const char *qlog_table_field_name(QlogTableField field);
 
-/* Return the field of a column. Raises 42P16 if its name or its type fits none. */
+/* Return the field of a column, or QLOG_TABLE_FIELDS if it is dropped, or if its name or its type fits none. */
+extern QlogTableField qlog_table_find_field(Form_pg_attribute column);
+
+/* The same, but raises 42P16 if the name or the type fits none. */
 extern QlogTableField qlog_table_field(Oid table, Form_pg_attribute column);
 
 /* Set the callbacks for planning, and those for scanning one kind of table. */

@@ -100,7 +100,7 @@ qlog_table_field_name(QlogTableField field)
 }
 
 QlogTableField
-qlog_table_field(Oid table, Form_pg_attribute column)
+qlog_table_find_field(Form_pg_attribute column)
 {
 	Oid			type;
 
@@ -117,6 +117,16 @@ qlog_table_field(Oid table, Form_pg_attribute column)
 			if (known->types[i] == (type == VARCHAROID ? TEXTOID : type))
 				return (QlogTableField) field;
 	}
+	return QLOG_TABLE_FIELDS;
+}
+
+QlogTableField
+qlog_table_field(Oid table, Form_pg_attribute column)
+{
+	QlogTableField field = qlog_table_find_field(column);
+
+	if (field != QLOG_TABLE_FIELDS || column->attisdropped)
+		return field;
 	ereport(ERROR,
 			(errcode(ERRCODE_INVALID_TABLE_DEFINITION),
 			 errmsg("foreign table \"%s\" cannot show messages", get_rel_name(table)),
@@ -271,7 +281,7 @@ plan_size(PlannerInfo *root, RelOptInfo *rel, Oid table)
 	plan->ncolumns = RelationGetNumberOfAttributes(relation);
 	plan->fields = palloc((plan->ncolumns + 1) * sizeof(QlogTableField));
 	for (int i = 0; i < plan->ncolumns; i++)
-		plan->fields[i] = qlog_table_field(table, TupleDescAttr(RelationGetDescr(relation), i));
+		plan->fields[i] = qlog_table_find_field(TupleDescAttr(RelationGetDescr(relation), i));
 	table_close(relation, NoLock);
 	plan_estimate(root, rel, table, plan);
 }

@@ -37,6 +37,7 @@
 #include "pg/message/finish.h"
 #include "pg/shared/gate.h"
 #include "pg/table/table_change.h"
+#include "pg/table/table_dump.h"
 #include "pg/table/table_page.h"
 #include "pg/xact/dedup.h"
 
@@ -58,6 +59,7 @@ typedef struct ScanColumn
 typedef struct TableScan
 {
 	bool		copy;			/* a table on the server queue_copy */
+	bool		is_dump;		/* pg_dump is reading such a table */
 	char	   *option;			/* the queue that it names, or NULL */
 	QlogTableView view;
 	bool		has[QLOG_TABLE_FIELDS + 1];
@@ -92,6 +94,9 @@ typedef struct TableScan
 	QlogListed	queue;
 	bool		shows_ids;
 	bool		shows_content;
+	bool		has_part;		/* a dump has met its first message, and has set `part` */
+	QlogDumpPart part;
+	bool		has_skipped;	/* a spare table has warned of a message that it cannot show */
 } TableScan;
 
 /* ---- conditions ---- */
@@ -258,6 +263,8 @@ scan_next_queue(TableScan *scan)
 	QlogActing	user = qlog_act_as(scan->role);
 
 	scan->backlog = NULL;
+	scan->has_part = false;
+	scan->has_skipped = false;
 	while (scan->backlog == NULL && scan->next_queue < scan->nqueues)
 	{
 		uint32		at = scan->next_queue++;
@@ -354,7 +361,7 @@ scan_shows_dedup_id(const TableScan *scan, const QlogBacklogRow *row, int64 now)
 {
 	const QcMessage *message = &row->message;
 
-	return message->dedup_len > 0 &&
+	return message->dedup_len > 0 && !scan->part.hides_dedup_ids &&
 		(!scan->copy || (qc_id_time(message->id) >= now - qc_options_dedup_window(&scan->queue.queue.options) &&
 						 (row->loc.partition == 0 || qlog_dedup_is_held(scan->queue.queue.id, row->partition, message))));
 }
@@ -458,7 +465,9 @@ scan_note_columns(TableScan *scan, TupleDesc columns, const List *needed, bool a
 	for (int i = 0; i < columns->natts; i++)
 	{
 		Form_pg_attribute column = TupleDescAttr(columns, i);
-		QlogTableField field = qlog_table_field(column->attrelid, column);
+
+		/* A dump checks the columns only once it needs the table's rows. */
+		QlogTableField field = scan->is_dump ? qlog_table_find_field(column) : qlog_table_field(column->attrelid, column);
 
 		scan->has[field] = true;
 		if (!column->attisdropped && (all || list_member_int(needed, i + 1)))
@@ -514,6 +523,82 @@ scan_next_row(TableScan *scan)
 	return row;
 }
 
+/*
+ * Like scan_store, but return false if the type of a column refuses the message. Such an error comes
+ * from a conversion, which holds nothing but memory.
+ */
+static bool
+scan_try_store(const TableScan *scan, const QlogBacklogRow *row, TupleTableSlot *slot)
+{
+	MemoryContext caller = CurrentMemoryContext;
+
+	PG_TRY();
+	{
+		scan_store(scan, row, slot);
+	}
+	PG_CATCH();
+	{
+		int			code = geterrcode();
+
+		if (code != ERRCODE_DATATYPE_MISMATCH && code != ERRCODE_STATEMENT_TOO_COMPLEX && ERRCODE_TO_CATEGORY(code) != ERRCODE_DATA_EXCEPTION)
+			PG_RE_THROW();
+		MemoryContextSwitchTo(caller);
+		FlushErrorState();
+	}
+	PG_END_TRY();
+	return !TTS_EMPTY(slot);
+}
+
+/* Store a row of a dump in the empty slot, or return false if the table leaves it to another (table_dump.h). */
+static bool
+scan_store_dumped(TableScan *scan, Relation relation, const QlogBacklogRow *row, TupleTableSlot *slot)
+{
+	Oid			table = RelationGetRelid(relation);
+
+	if (!scan->has_part)
+	{
+		scan->part = qlog_table_dump_queue(table, &scan->queue);
+		scan->has_part = true;
+		if (scan->part.is_left_out)
+		{
+			scan->backlog = NULL;
+			return false;
+		}
+		for (int i = 0; i < RelationGetNumberOfAttributes(relation); i++)
+			(void) qlog_table_field(table, TupleDescAttr(RelationGetDescr(relation), i));
+	}
+	if (!scan->part.is_spare)
+		scan_store(scan, row, slot);
+	else if (!scan_try_store(scan, row, slot) && !scan->has_skipped)
+	{
+		ereport(WARNING,
+				(errmsg("table %s is dumped without some messages of queue \"%.*s\"", qlog_table_name(table), QLOG_NAME(scan->queue.name)),
+				 errdetail("The types of its columns cannot show them, and the queue has another table."),
+				 errhint("Dump only the rows of a table with the columns payload json and payload_bytes bytea.")));
+		scan->has_skipped = true;
+	}
+	return !TTS_EMPTY(slot);
+}
+
+/* Store the next row in the slot and return it, or return NULL at the end. */
+static const QlogBacklogRow *
+scan_store_next(ForeignScanState *node, TableScan *scan, TupleTableSlot *slot)
+{
+	const QlogBacklogRow *row = scan_next_row(scan);
+
+	if (scan->is_dump)
+	{
+		while (row != NULL && !scan_store_dumped(scan, node->ss.ss_currentRelation, row, slot))
+		{
+			ResetExprContext(node->ss.ps.ps_ExprContext);
+			row = scan_next_row(scan);
+		}
+	}
+	else if (row != NULL)
+		scan_store(scan, row, slot);
+	return row;
+}
+
 static TupleTableSlot *
 scan_iterate(ForeignScanState *node)
 {
@@ -525,9 +610,8 @@ scan_iterate(ForeignScanState *node)
 		scan_begin_pass(node, scan);
 	do
 	{
-		if ((row = scan_next_row(scan)) == NULL)
+		if ((row = scan_store_next(node, scan, slot)) == NULL)
 			return slot;
-		scan_store(scan, row, slot);
 	} while (scan->page != NULL && scan->page->size > 0 && !qlog_table_page_keeps(node, scan->backlog));
 	if (scan->leave_steps.n > 0 && qlog_choice_has(&scan->leave_steps, (QlogName) {(const char *) row->message.id, QC_ID_SIZE}))
 	{
@@ -592,6 +676,7 @@ scan_begin(ForeignScanState *node, bool copy)
 	TableScan  *scan = palloc0(sizeof(TableScan));
 
 	scan->copy = copy;
+	scan->is_dump = copy && qlog_table_dump_is_running();
 	scan->view = qlog_table_view(RelationGetRelid(relation));
 	scan->option = options == NIL || scan->view != QLOG_VIEW_NONE ? NULL : defGetString(linitial(options));
 	scan_note_columns(scan, RelationGetDescr(relation), list_nth(plan->fdw_private, QLOG_PLAN_NEEDED), false);

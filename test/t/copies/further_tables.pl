@@ -1,0 +1,125 @@
+# A further foreign table on a queue neither doubles its messages silently, nor fails a dump, nor displaces the owner's table.
+
+use strict;
+use warnings;
+
+use IPC::Run;
+use PostgreSQL::Test::Utils;
+use QlogNode;
+use Test::More;
+
+my $node = QlogNode->started('main', conf => ['fsync = off']);
+my $file = PostgreSQL::Test::Utils::tempdir() . '/dump';
+local @ENV{qw(PGHOST PGPORT)} = ($node->host, $node->port);
+
+my $whole = 'message_id uuid, payload json, payload_bytes bytea, partition text, dedup_id text, headers json, '
+  . 'deliver_at timestamptz, ttl interval';
+my $copies = 0;
+
+sub add_table
+{
+	my ($name, $owner, $queue, $columns) = @_;
+	my $options = defined $queue ? "options (queue '$queue')" : '';
+
+	$node->sql("create foreign table $name ($columns) server queue_copy $options; alter table $name owner to $owner");
+	return;
+}
+
+# Runs a command that must succeed, and returns its warnings.
+sub warnings_of
+{
+	my @command = @_;
+	my $errors;
+
+	IPC::Run::run(\@command, '2>', \$errors) or fail("$command[0] succeeds: $errors");
+	return [ sort $errors =~ /(?:WARNING|ERROR): +(.*)/gi ];
+}
+
+# Returns the warnings of a dump and of its restore, and the restored messages of each queue. A star marks headers.
+sub dump_and_restore
+{
+	my @options = @_;
+	my $copy = 'copy_' . ++$copies;
+	my $dumped = warnings_of(qw(pg_dump --verbose -Fc --include-foreign-data=queue_copy -f), $file, @options, 'postgres');
+
+	$node->sql("create database $copy");
+	my $restored = warnings_of(qw(pg_restore --verbose --single-transaction -d), $copy, $file);
+	my $rows = $node->safe_psql(
+		$copy, q{set client_min_messages = error;
+		select queue, string_agg(shown, ' ' order by shown collate "C") from qlog_messages,
+			concat(payload, payload_bytes, case when headers is not null then '*' end, nullif(state, 'ready')) shown
+		group by 1});
+	return ($dumped, [ grep { /more than once/ } @$restored ], { split /[|\n]/, $rows });
+}
+
+$node->sql(
+	q{create role billing; create role web; create role worker; grant create on database postgres to billing;
+	set role billing;
+	select queue_push('charges', '1', dedup_id => 'one', headers => '{}'), queue_push('charges', '2', delay => '7 days'),
+		queue_push('charges', '\x00'::bytea), queue_push('charges', '"\u0000"'), queue_push('lone', '1');
+	select queue_grant('charges', 'web', 'push'), queue_grant('charges', 'worker', 'pop')});
+add_table('m_charges', 'billing', 'charges', $whole);
+my $once = '"\u0000" 1* 2delayed \x00';
+my $twice = 'the dump has the messages of queue "charges" more than once';
+
+subtest 'the tables of a role that may not read the queue' => sub {
+	add_table('a_all', 'web', undef, 'queue text, payload json');
+	add_table('a_load', 'web', 'charges', 'payload text, dedup_id text');
+	add_table('a_unfit', 'web', 'charges', 'colour int');
+	add_table('z_whole', 'web', 'charges', $whole);
+	my ($dumped, $restored, $queues) = dump_and_restore();
+
+	is_deeply($queues, { charges => $once, lone => 1 }, 'bring only the queue that has no other table');
+	is_deeply($dumped, [ map { qq{table public.$_ is dumped without the messages of queue "charges"} } qw(a_all a_load a_unfit z_whole) ],
+		'the dump names each');
+	is_deeply($restored, [], 'the restore has no warning');
+	is($node->sql('set row_security = off; select count(*) from z_whole'), 4, 'a query still reads such a table');
+	$node->sql('drop foreign table a_all, a_load, a_unfit, z_whole');
+};
+
+subtest "a reader's smaller table" => sub {
+	add_table('a_load', 'worker', 'charges', 'payload jsonb, dedup_id text');
+	my ($dumped, $restored, $queues) = dump_and_restore();
+
+	is($queues->{charges}, '"\u0000" 1 1* 2 2delayed \x00', "leaves all rows of the owner's table whole");
+	is_deeply($dumped, [ (map { qq{table public.a_load is dumped without $_ of queue "charges"} } 'some messages', 'the dedup ids'), $twice ],
+		'the dump warns');
+	is_deeply($restored, [$twice], 'and so does the restore');
+	is_deeply(warnings_of(qw(psql -X -c), 'select qlog_finish_move()', "copy_$copies"),
+		['a restore may have pushed the messages of queue "charges" more than once'], 'and the end of the move');
+	$node->sql('drop foreign table a_load');
+};
+
+subtest 'two equal tables of the owner' => sub {
+	add_table('z_whole', 'billing', 'charges', $whole);
+	is_deeply([ (dump_and_restore('--inserts'))[ 0, 1 ] ], [ [$twice], [$twice] ], 'give one warning each time');
+	is_deeply([ dump_and_restore('--exclude-table-data=m_charges') ], [ [], [], { charges => $once } ], 'the second serves alone too');
+	$node->sql('drop foreign table z_whole');
+};
+
+subtest "a table for dumps that belongs to a role without privileges, beside the owner's table for loads" => sub {
+	$node->sql('alter table m_charges owner to web');
+	add_table('a_load', 'billing', 'charges', 'payload text');
+	is_deeply([ dump_and_restore('--exclude-table-data=a_load') ], [ [], [], { charges => $once } ], 'keeps the messages');
+};
+
+subtest 'the only table of a queue fails rather than lose a message' => sub {
+	my @dump = (qw(pg_dump --include-foreign-data=queue_copy -f), $file, 'postgres');
+
+	$node->sql('drop foreign table m_charges');
+	command_fails_like(\@dump, qr/cannot show a binary message/, 'with a missing column');
+	$node->sql('alter table a_load add colour int');
+	command_fails_like(\@dump, qr/cannot show messages/, 'with an unknown column');
+	$node->sql('drop foreign table a_load');
+};
+
+subtest 'a queue that pgmq dumps' => sub {
+	$node->sql(q{create extension pgmq; select pgmq.create('sent'); select pgmq.send('sent', '1')});
+	add_table('z_sent', 'web', 'sent', 'payload json');
+	is((dump_and_restore())[2]{sent}, 1, "is not doubled by another role's table");
+	$node->sql('alter table z_sent owner to current_user');
+	is_deeply((dump_and_restore())[0], [ $twice =~ s/charges/sent/r ], "the owner's table gives a warning");
+};
+$node->stop;
+
+done_testing();
