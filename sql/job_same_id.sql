@@ -159,7 +159,7 @@ SELECT queue_purge('later');
 CALL job_upkeep();
 SELECT queue_name, last_step_name FROM job_long_jobs() WHERE message_id = :'id';
 
--- After a drop, the steps pass only to a queue of the same roles, and only with the job's own message.
+-- After a drop, the steps pass only with the job's own message, and to a queue of other roles only if their owner imports it.
 SELECT queue_drop('payments');
 SET ROLE regress_web;
 SELECT queue_create('payments'), forge('payments', :'id', '2');
@@ -167,7 +167,10 @@ SELECT replay(lease_id, message_id) FROM queue_pop('payments');
 SET ROLE regress_billing;
 SELECT queue_create('guessed'), forge('guessed', :'id', '"guess"');
 SELECT replay(lease_id, message_id) FROM queue_pop('guessed');
-SELECT queue_create('shared'), queue_grant('shared', 'regress_web', 'manage'), forge('shared', :'id', '2');
+SELECT queue_create('shared'), queue_grant('shared', 'regress_web', 'manage'), queue_grant('shared', 'regress_web', 'push');
+SET ROLE regress_web;
+SELECT forge('shared', :'id', '2');
+SET ROLE regress_billing;
 SELECT replay(lease_id, message_id) FROM queue_pop('shared');
 SELECT queue_create('rebuilt');
 SELECT queue_import('rebuilt', e, NULL) FROM exported AS e;

@@ -96,6 +96,42 @@ BEGIN
     RETURN own_id;
 END $$;
 
+-- Marks the ids that a subscription brings, for search_queue. The mark outlasts the subscription.
+CREATE FUNCTION _qlog_jobs.mark_replicated() RETURNS trigger
+LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
+BEGIN
+    -- Tools that load a dump act as a replica too.
+    NEW.is_replicated := NEW.is_replicated OR subscribes_to_ids();
+    RETURN NEW;
+END $$;
+
+CREATE TRIGGER mark_replicated BEFORE INSERT OR UPDATE ON _qlog_jobs.known_queues
+FOR EACH ROW EXECUTE FUNCTION _qlog_jobs.mark_replicated();
+ALTER TABLE _qlog_jobs.known_queues ENABLE REPLICA TRIGGER mark_replicated;
+
+-- Returns these copied ids without those whose name another role's queue has taken, and warns of
+-- the latter. They stay copies, so that a later qlog_finish_move() can still release them.
+CREATE FUNCTION _qlog_jobs.without_taken_names(ids int[]) RETURNS int[] LANGUAGE plpgsql AS $$
+DECLARE
+    taken pg_catalog.record;
+BEGIN
+    FOR taken IN
+        SELECT last_name, last_owner(queue_id) AS owner, array_agg(queue_id) AS own_ids FROM queues
+        WHERE queue_id = ANY (ids) AND qlog_id IS NULL AND missing_since IS NULL
+            AND qlog_id_of(last_name) <> 0
+            AND queue_id IN (SELECT queue_id FROM known_queues WHERE is_replicated)
+        GROUP BY 1, 2 ORDER BY 1
+    LOOP
+        RAISE WARNING 'queue "%" does not get the results, steps and flows of the publisher',
+            taken.last_name
+        USING DETAIL = format('Its owner lacks the rights of %s, who owned the publisher''s queue.',
+                              coalesce(quote_ident(taken.owner), 'the unknown role')),
+              HINT = 'Check its grants, give it to that role with queue_owner(), and repeat the call.';
+        ids := ARRAY(SELECT unnest(ids) EXCEPT SELECT unnest(taken.own_ids));
+    END LOOP;
+    RETURN ids;
+END $$;
+
 -- qlog_finish_move() calls this for the owner of the database. From then on the flows live here.
 CREATE FUNCTION _qlog_jobs.finish_move() RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp SET jit = off AS $$
@@ -103,6 +139,12 @@ DECLARE
     copied_ids int[];
 BEGIN
     PERFORM empty_slots();
+
+    -- A publisher before version 1.8 names no owners, and a move need not bring the roles. Once the
+    -- subscription is gone, this call vouches for the queues that have the names of such rows.
+    UPDATE known_queues SET is_replicated = false
+    WHERE is_replicated AND NOT subscribes_to_ids()
+        AND (owner IS NULL OR last_owner(queue_id) IS NULL);
     PERFORM follow_queues(ARRAY(SELECT queue_id FROM known_queues));
     copied_ids := ARRAY(SELECT queue_id FROM queues WHERE NOT is_native);
     IF copied_ids <> '{}' AND is_subscriber() THEN
@@ -110,6 +152,7 @@ BEGIN
             USING HINT = 'To take them over, drop the subscription and repeat the call.';
         RETURN;
     END IF;
+    copied_ids := without_taken_names(copied_ids);
     IF EXISTS (SELECT FROM flows) THEN
         PERFORM relink_messages(qlog_id)
         FROM (SELECT DISTINCT qlog_id FROM queues
@@ -124,7 +167,7 @@ BEGIN
 
     -- A queue that has not come by now counts as dropped.
     UPDATE known_queues
-    SET home = home(), is_copy = false, qlog_id = q.qlog_id,
+    SET home = home(), is_copy = false, is_replicated = false, qlog_id = q.qlog_id,
         missing_since = CASE WHEN q.qlog_id IS NULL THEN coalesce(q.missing_since, now()) END
     FROM queues AS q WHERE q.queue_id = known_queues.queue_id AND q.queue_id = ANY (copied_ids);
     INSERT INTO notes (kind, subject) SELECT 'flow', flow_id FROM flows WHERE state = 'open'

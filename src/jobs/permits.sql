@@ -74,6 +74,15 @@ BEGIN
                      AND queue_id = ANY (own_ids));
 END $$;
 
+-- Has the queue the very message for which the records under these ids were stored?
+CREATE FUNCTION _qlog_jobs.has_same_message(
+    of_queue bigint, id uuid, group_name text, own_ids int[]) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM steps WHERE message_id = id AND consumer_group = group_name
+                       AND queue_id = ANY (own_ids)
+                       AND (fingerprint = (SELECT fingerprint_of(of_queue, id))) IS TRUE);
+END $$;
+
 -- May a queue take the records that a job has under these ids? Without a permit, it must have the
 -- same message, and the same owner and the same roles with pop and manage as their queue.
 CREATE FUNCTION _qlog_jobs.may_take(of_queue bigint, id uuid, group_name text, own_ids int[])
@@ -85,9 +94,7 @@ BEGIN
     RETURN EXISTS (SELECT FROM known_queues JOIN queues AS q USING (queue_id)
                    WHERE queue_id = ANY (own_ids)
                        AND coalesce(access_of(q.qlog_id), last_access) = access_of(of_queue))
-        AND EXISTS (SELECT FROM steps WHERE message_id = id AND consumer_group = group_name
-                        AND queue_id = ANY (own_ids)
-                        AND (fingerprint = (SELECT fingerprint_of(of_queue, id))) IS TRUE);
+        AND has_same_message(of_queue, id, group_name, own_ids);
 END $$;
 
 -- Gives a queue the records that a job has under own_id, and returns the id that they have then.
@@ -122,13 +129,13 @@ CREATE FUNCTION _qlog_jobs.take_or_hold(of_queue bigint, id uuid, group_name tex
 RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
     IF take_records(of_queue, id, group_name, own_id) IS NULL THEN
+        PERFORM mark_hold(id);
         RAISE SQLSTATE 'QL004' USING
             MESSAGE = format('job %s of queue "%s" is held, because a job of queue "%s" has steps '
                              'under the same id', id, (live_queue(of_queue)).queue,
                              (SELECT coalesce(queue, last_name) FROM queues
                               WHERE queue_id = own_id)),
-            HINT = 'It begins when those steps are gone. If it has come from that queue, give both '
-                   'queues the same owner and the same roles with pop and manage.';
+            HINT = hint_for_hold(of_queue, group_name, own_id);
     END IF;
 END $$;
 
@@ -170,6 +177,20 @@ END $$;
 CREATE FUNCTION _qlog_jobs.qlog_id_for(id int) RETURNS bigint
 RETURN coalesce((SELECT qlog_id FROM _qlog_jobs.queues WHERE queue_id = id), 0);
 
+-- May this role give a queue the records that a job has in a dropped one? The owner and the message
+-- must be the same. The grants may differ, since the old owner could have given any. If that owner
+-- is unknown, a superuser decides.
+CREATE FUNCTION _qlog_jobs.may_pass_on(
+    importer text, id uuid, group_name text, own_id int, to_queue bigint) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
+DECLARE
+    old_owner pg_catalog.text := last_owner(own_id);
+BEGIN
+    RETURN has_rights_of(importer, old_owner)
+        AND (old_owner IS NULL OR old_owner IS NOT DISTINCT FROM owner_of(to_queue))
+        AND has_same_message(to_queue, id, group_name, ids_like(own_id));
+END $$;
+
 -- qlog calls this for an imported message that has records under own_id, in another queue. It has
 -- checked the privileges, and gives the importing role if that is entitled to them. The restore of
 -- a dump has no such role, and brings its own permits.
@@ -186,12 +207,12 @@ BEGIN
     ELSIF importer IS NOT NULL THEN
         PERFORM permit(id, group_name, own_id, to_queue, importer);
     ELSIF NOT is_dump AND NOT may_take(to_queue, id, group_name, ids_like(own_id)) THEN
+        PERFORM note_hold(to_queue, id, group_name, own_id);
         RAISE WARNING 'long job % is imported into queue "%" without its steps',
             id, (live_queue(to_queue)).queue
-        USING DETAIL = format('The steps belong to queue "%s". The job is held until they are '
-                              'gone, and then starts from its first step again.', source),
-              HINT = 'Give the new queue the owner of the old one, and the same roles with pop and '
-                     'manage. Or import the job while you and its owner may pop the old queue.';
+        USING DETAIL = format('The steps belong to queue "%s". The job is held. If they are '
+                              'deleted, it starts from its first step again.', source),
+              HINT = hint_for_hold(to_queue, group_name, own_id);
     END IF;
 END $$;
 

@@ -30,6 +30,7 @@ BEGIN
         '_qlog_jobs.close_failure(uuid, text, text)',
         '_qlog_jobs.renew_tries(bigint, text)',
         '_qlog_jobs.take_or_hold(bigint, uuid, text, int)',
+        '_qlog_jobs.may_pass_on(text, uuid, text, int, bigint)',
         '_qlog_jobs.permit_import(uuid, text, int, bigint, text, boolean)',
         '_qlog_jobs.redrive_records(uuid, text[], bigint, text, int, bigint, text[])',
         '_qlog_jobs.register_acked(bigint, text, uuid[])',

@@ -17,6 +17,14 @@ LANGUAGE c STABLE STRICT COST 50 AS '$libdir/qlog', 'qlog_jobs_queue';
 CREATE FUNCTION _qlog_jobs.access_of(qlog_id bigint) RETURNS text
 LANGUAGE c STABLE STRICT AS '$libdir/qlog', 'qlog_jobs_access';
 
+-- Returns the name of a queue's owner, or NULL if the queue is gone.
+CREATE FUNCTION _qlog_jobs.owner_of(qlog_id bigint) RETURNS text
+LANGUAGE c STABLE STRICT AS '$libdir/qlog', 'qlog_jobs_owner';
+
+-- Has a role the rights of this owner? Only a superuser has those of one that is NULL or missing.
+CREATE FUNCTION _qlog_jobs.has_rights_of(role text, owner text) RETURNS boolean
+LANGUAGE c STABLE AS '$libdir/qlog', 'qlog_jobs_has_rights_of';
+
 -- Lists the committed groups of one queue or, given NULL, of all queues that have dead letters.
 -- A group's letters lie in a side queue, from first_place to below end_place in the view messages.
 -- These columns are NULL if it has none.
@@ -52,6 +60,11 @@ LANGUAGE c STABLE AS '$libdir/qlog', 'qlog_jobs_home';
 CREATE FUNCTION _qlog_jobs.home() RETURNS text STABLE
 RETURN _qlog_jobs.qlog_home() || '/' || '_qlog_jobs.flows'::regclass::oid::text;
 
+-- Does a subscription bring the ids of another database?
+CREATE FUNCTION _qlog_jobs.subscribes_to_ids() RETURNS boolean STABLE
+RETURN EXISTS (SELECT FROM pg_catalog.pg_subscription_rel
+               WHERE srrelid = '_qlog_jobs.known_queues'::regclass::oid);
+
 -- Returns qlog's id of a queue that the stored id and time of creation have not found.
 CREATE FUNCTION _qlog_jobs.search_queue(known _qlog_jobs.known_queues) RETURNS bigint
 LANGUAGE plpgsql STABLE SET search_path = _qlog_jobs, pg_temp AS $$
@@ -66,13 +79,21 @@ BEGIN
     END IF;
     namesake := nullif(qlog_id_of(known.name), 0);
 
-    -- In a copy only the name is left. At home, a queue that is replicated from now on gets a new
-    -- id and keeps its time; a queue with another time is the successor of a dropped one.
-    IF known.home IS DISTINCT FROM home()
-        OR (live_queue(namesake)).created_at = known.created_at THEN
+    -- At home, a queue that is replicated from now on gets a new id and keeps its time. A queue
+    -- with another time is the successor of a dropped one.
+    IF (live_queue(namesake)).created_at = known.created_at THEN
         RETURN namesake;
+    ELSIF namesake IS NULL OR known.home = home() THEN
+        RETURN NULL;
     END IF;
-    RETURN NULL;
+
+    -- In a copy only the name is left. A dump or a clone brings the queue of that name, but on a
+    -- subscriber any role may have created it. The second test serves where the trigger that marks
+    -- the rows is off, as it is after pg_restore --disable-triggers.
+    IF known.is_replicated OR (known.owner IS NOT NULL AND subscribes_to_ids()) THEN
+        RETURN CASE WHEN has_rights_of(owner_of(namesake), known.owner) THEN namesake END;
+    END IF;
+    RETURN namesake;
 END $$;
 
 -- Is this database a logical subscriber that gets the flows of another?
@@ -117,6 +138,21 @@ CREATE FUNCTION _qlog_jobs.is_id_of(id int, of_queue bigint) RETURNS boolean
 SET search_path = _qlog_jobs, pg_temp
 RETURN id = ANY (_qlog_jobs.ids_of(of_queue));
 
+-- Returns the role that owns the queue of this id, or has owned it last. Returns NULL if that is
+-- not known, or if no role has its name any more. Version 1.7 has noted it only in last_access.
+CREATE FUNCTION _qlog_jobs.last_owner(id int) RETURNS text LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    known pg_catalog.record;
+BEGIN
+    SELECT coalesce(owner_of(q.qlog_id), k.owner) AS owner, k.last_access INTO known
+    FROM known_queues AS k JOIN queues AS q USING (queue_id) WHERE queue_id = id;
+    IF known.owner IS NOT NULL THEN
+        RETURN (SELECT rolname FROM pg_catalog.pg_roles WHERE rolname = known.owner::name);
+    END IF;
+    RETURN (SELECT rolname FROM pg_catalog.pg_roles
+            WHERE starts_with(known.last_access || ',', format('owner %L,', rolname)));
+END $$;
+
 -- Brings the rows of these ids up to date, because a dump can rely on nothing but the names.
 -- Returns whether any has changed.
 CREATE FUNCTION _qlog_jobs.follow_queues(ids int[]) RETURNS boolean LANGUAGE plpgsql AS $$
@@ -130,7 +166,8 @@ BEGIN
         SELECT * FROM known_queues AS k WHERE queue_id = ANY (ids) AND NOT coalesce(
             k.home = here AND k.missing_since IS NULL
             AND (live_queue(k.qlog_id)).created_at = k.created_at
-            AND (live_queue(k.qlog_id)).queue = k.name, false)
+            AND (live_queue(k.qlog_id)).queue = k.name
+            AND owner_of(k.qlog_id) IS NOT DISTINCT FROM k.owner, false)
     LOOP
         SELECT qlog_id, queue, created_at, is_native INTO live
         FROM queues WHERE queue_id = known.queue_id;
@@ -148,14 +185,15 @@ BEGIN
 
         UPDATE known_queues
         SET name = live.queue, qlog_id = live.qlog_id, created_at = live.created_at, home = here,
-            missing_since = NULL, is_copy = NOT live.is_native
+            missing_since = NULL, is_copy = NOT live.is_native, owner = owner_of(live.qlog_id),
+            is_replicated = false
         WHERE queue_id = known.queue_id;
     END LOOP;
     RETURN has_changed;
 END $$;
 
 -- qlog calls this before and after it renames or drops a queue. If that were left to upkeep, another
--- role's queue could take the name, and in a dump the rows.
+-- role's queue could take the name, and in a dump the rows. It also calls this after queue_owner().
 CREATE FUNCTION _qlog_jobs.follow_queue(of_queue bigint) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
@@ -192,9 +230,9 @@ BEGIN
     -- A new id is random, so that it meets none of a publisher or a dump. Version 1.3 has counted
     -- up from 1, so it is at least a million. If it is taken, the loop draws another.
     WHILE id IS NULL LOOP
-        INSERT INTO known_queues (queue_id, name, home, created_at, qlog_id, has_permits)
+        INSERT INTO known_queues (queue_id, name, home, created_at, qlog_id, has_permits, owner)
         VALUES (1000000 + abs(uuid_hash(gen_random_uuid())::bigint) % 2000000000,
-                live.queue, home(), live.created_at, of_queue, true)
+                live.queue, home(), live.created_at, of_queue, true, owner_of(of_queue))
         ON CONFLICT DO NOTHING RETURNING queue_id INTO id;
     END LOOP;
     RETURN id;

@@ -214,6 +214,16 @@ sub run_jobs
 			$self->_call('job_records');
 		},
 		sub {
+			$self->_call($_) foreach qw(job_step queue_reject);
+			$self->_call('queue_create', queue => "${after}_dropped");
+			$self->_call('queue_redrive', to_queue => "${after}_dropped");
+			$self->_pop(queue => "${after}_dropped");
+			$self->_call('job_step', name => 'moved');
+			$self->_call('queue_drop', queue => "${after}_dropped");
+			$self->_load($after);
+			$self->_call('queue_purge', queue => $after);
+		},
+		sub {
 			$self->_call($_) foreach qw(job_step queue_purge);
 
 			# These are the settings of a dump.

@@ -176,6 +176,7 @@ health_query(const char *query, Oid type, Datum argument)
 	int			nest_level = NewGUCNestLevel();
 
 	(void) set_config_option("search_path", "pg_catalog, pg_temp", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+	(void) set_config_option("jit", "off", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
 	SPI_connect();
 	(void) SPI_execute_with_args(query, 1, &type, &argument, NULL, true, 0);
 	AtEOXact_GUC(true, nest_level);
@@ -479,6 +480,30 @@ health_judge_upkeep(Health *health)
 	SPI_finish();
 }
 
+/* Add the finding jobs_held for the long jobs that get QL004 until somebody helps (src/jobs/holds.sql). */
+static void
+health_judge_held_jobs(Health *health, Oid extension)
+{
+	Oid			schema = get_namespace_oid("_qlog_jobs", true);
+	Oid			view = get_relname_relid("hold_findings", schema);
+	SPITupleTable *rows;
+
+	/* Versions before 1.8 lack the view, and a standby cannot read its unlogged table. */
+	if (!OidIsValid(view) || getExtensionOfObject(RelationRelationId, view) != extension || RecoveryInProgress())
+		return;
+	if (!DatumGetBool(DirectFunctionCall2(has_schema_privilege_id, ObjectIdGetDatum(schema), CStringGetTextDatum("USAGE"))))
+		return;
+
+	/* VACUUM FULL can keep the steps locked for long. */
+	if (!health_try_lock_view(view) || !ConditionalLockRelationOid(get_relname_relid("steps", schema), AccessShareLock))
+		return;
+	rows = health_query("SELECT queue, consumer_group, detail, hint FROM _qlog_jobs.hold_findings ORDER BY 1, 2, 3", OIDOID, 0);
+	for (uint64 i = 0; i < rows->numvals; i++)
+		health_add_for_task(health, "jobs_held", SPI_getvalue(rows->vals[i], rows->tupdesc, 1), SPI_getvalue(rows->vals[i], rows->tupdesc, 2),
+							SPI_getvalue(rows->vals[i], rows->tupdesc, 3), SPI_getvalue(rows->vals[i], rows->tupdesc, 4));
+	SPI_finish();
+}
+
 void
 qlog_health_judge_jobs(Health *health)
 {
@@ -490,6 +515,8 @@ qlog_health_judge_jobs(Health *health)
 		health_judge_jobs_version(health, extension);
 		health_judge_upkeep(health);
 	}
+	if (OidIsValid(extension))
+		health_judge_held_jobs(health, extension);
 	health_judge_flows(health);
 	for (size_t i = 0; i < lengthof(tasks_findings); i++)
 		health_judge_tasks(health, &tasks_findings[i]);

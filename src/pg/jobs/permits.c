@@ -20,6 +20,7 @@
 #include "pg/catalog/acl.h"
 #include "pg/catalog/definition.h"
 #include "pg/catalog/extension.h"
+#include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/namelock.h"
 #include "pg/jobs/jobs.h"
@@ -27,6 +28,8 @@
 
 PG_FUNCTION_INFO_V1(qlog_jobs_belongs_to);
 PG_FUNCTION_INFO_V1(qlog_jobs_access);
+PG_FUNCTION_INFO_V1(qlog_jobs_owner);
+PG_FUNCTION_INFO_V1(qlog_jobs_has_rights_of);
 PG_FUNCTION_INFO_V1(qlog_jobs_claim);
 PG_FUNCTION_INFO_V1(qlog_jobs_await_redrives);
 
@@ -126,6 +129,42 @@ qlog_jobs_access(PG_FUNCTION_ARGS)
 	PG_RETURN_TEXT_P(cstring_to_text(access.data));
 }
 
+/* SQL function _qlog_jobs.owner_of(qlog_id). */
+Datum
+qlog_jobs_owner(PG_FUNCTION_ARGS)
+{
+	QlogListed	listed;
+	const char *name = NULL;
+
+	qlog_enter_read();
+	if (qlog_list_get((uint64) PG_GETARG_INT64(0), &listed))
+		name = GetUserNameFromId(listed.queue.owner, true);
+	if (name == NULL)
+		PG_RETURN_NULL();
+	PG_RETURN_TEXT_P(cstring_to_text(name));
+}
+
+/* Return the role that an argument names, or InvalidOid. */
+static Oid
+permits_role_of(NullableDatum argument)
+{
+	const char *name = argument.isnull ? NULL : TextDatumGetCString(argument.value);
+
+	return name != NULL && strlen(name) < NAMEDATALEN ? get_role_oid(name, true) : InvalidOid;
+}
+
+/* SQL function _qlog_jobs.has_rights_of(role, owner). */
+Datum
+qlog_jobs_has_rights_of(PG_FUNCTION_ARGS)
+{
+	Oid			role = permits_role_of(fcinfo->args[0]);
+	Oid			owner = permits_role_of(fcinfo->args[1]);
+
+	if (!OidIsValid(role))
+		PG_RETURN_BOOL(false);
+	PG_RETURN_BOOL(OidIsValid(owner) ? has_privs_of_role(role, owner) : superuser_arg(role));
+}
+
 /* Return any one record of a job, or NULL. */
 static const QlogJobsRow *
 permits_find_record(Datum id, Datum group)
@@ -212,21 +251,36 @@ qlog_jobs_has_steps(Datum id, const QlogQueue *queue)
 											 permits_groups_with_records(&lookup, id), permits_groups_of(queue)));
 }
 
+/* Ask _qlog_jobs.may_pass_on() about a record of a dropped queue. Version 1.7 lacks that function. */
+static bool
+permits_may_pass_on(const QlogQueue *queue, const QlogJobsRow *record)
+{
+	static const Oid types[] = {TEXTOID, UUIDOID, TEXTOID, INT4OID, INT8OID};
+	const NullableDatum args[] = {
+		{CStringGetTextDatum(GetUserNameFromId(GetUserId(), false)), false}, {record->values[STEP_MESSAGE_ID], false},
+		{record->values[STEP_GROUP], false}, {record->values[STEP_QUEUE_ID], false}, {Int64GetDatum((int64) queue->id), false}
+	};
+
+	return OidIsValid(qlog_jobs_function("may_pass_on", lengthof(types), types)) &&
+		DatumGetBool(qlog_jobs_call("may_pass_on", lengthof(types), types, args).value);
+}
+
 /*
- * May an import give this queue the records that are under queue_id? The importing role must be
+ * May an import give this queue the records of which this is one? The importing role must be
  * entitled to them. So must the queue's owner, because a superuser may import the messages of a
  * role that has chosen their ids.
  */
 static bool
-permits_allow_import(const QlogQueue *queue, NullableDatum queue_id)
+permits_allow_import(const QlogQueue *queue, const QlogJobsRow *record)
 {
 	const Oid	type = INT4OID;
+	const NullableDatum queue_id = {record->values[STEP_QUEUE_ID], false};
 	uint64		id = (uint64) DatumGetInt64(qlog_jobs_call("qlog_id_for", 1, &type, &queue_id).value);
 	QlogQueue	source;
 
-	/* Only superusers have privileges on a dropped queue. */
+	/* Only superusers have privileges on a dropped queue, but its owner may move its own jobs. */
 	if (id == 0 || !qlog_queue_by_id(id, &source))
-		return superuser() && superuser_arg(queue->owner);
+		return (superuser() && superuser_arg(queue->owner)) || permits_may_pass_on(queue, record);
 	return qlog_acl_has(&source, GetUserId(), QLOG_POP, ACLMASK_ANY) &&
 		(source.owner == queue->owner || qlog_acl_has(&source, queue->owner, QLOG_POP, ACLMASK_ANY));
 }
@@ -243,7 +297,7 @@ permits_import_group(const QlogQueue *queue, Datum id, Datum group, bool is_dump
 		return;
 	args[2].value = record->values[STEP_QUEUE_ID];
 	args[4].value = CStringGetTextDatum(GetUserNameFromId(GetUserId(), false));
-	args[4].isnull = is_dump || !permits_allow_import(queue, args[2]);
+	args[4].isnull = is_dump || !permits_allow_import(queue, record);
 	(void) qlog_jobs_call("permit_import", lengthof(types), types, args);
 }
 

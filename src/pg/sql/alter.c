@@ -17,6 +17,7 @@
 #include "pg/catalog/definition.h"
 #include "pg/catalog/options.h"
 #include "pg/catalog/pgmq_table.h"
+#include "pg/catalog/restore.h"
 #include "pg/jobs/follow.h"
 #include "pg/shared/gate.h"
 
@@ -187,5 +188,9 @@ queue_owner(PG_FUNCTION_ARGS)
 				 qlog_acl_hint_create(owner)));
 	qlog_alter_owner(&queue, owner);
 	qlog_alter_stage(&queue, name);
+
+	/* The rows that a restore brings have this owner already. */
+	if (!qlog_restore_is_running())
+		qlog_jobs_follow_queue(queue.id, name);
 	PG_RETURN_VOID();
 }
