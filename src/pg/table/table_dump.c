@@ -291,7 +291,10 @@ dump_is_better(const DumpTable *a, const DumpTable *b, const QlogQueue *queue)
 static const char *
 dump_why_left_out(const DumpTable *table, const DumpTable *other, const QlogQueue *queue)
 {
-	/* A role for migrations may own the table for dumps, beside an application's smaller one for loads. */
+	/*
+	 * A role for migrations may own the table for dumps, beside an application's smaller one for
+	 * loads.
+	 */
 	bool		keeps_more = table->shows_any && table->fields != other->fields && (other->fields & ~table->fields) == 0;
 
 	if (!table->is_loadable)
