@@ -309,7 +309,7 @@ build/qlog_jobs--1.3--1.5.sql: $(patsubst %,sql/qlog_jobs--%.sql,1.3--1.5 1.3--1
 	cat $^ >$@
 
 # A new installation of qlog_jobs and its update share most parts (src/jobs/README.md). The last release has their objects already.
-jobs_parts = new_tables qlog_calls queues permits outcomes history steps failures events status flows members follow_ups \
+jobs_parts = new_tables qlog_calls queues permits holds outcomes history steps failures events status flows members follow_ups \
 	step_upkeep upkeep copies planner overloads restored_grants privileges
 $(jobs_install): $(patsubst %,src/jobs/%.sql,install $(jobs_parts) install_end)
 $(jobs_update): $(patsubst %,src/jobs/%.sql,update $(jobs_parts) update_end)

@@ -538,9 +538,10 @@ scan_try_store(const TableScan *scan, const QlogBacklogRow *row, TupleTableSlot 
 	}
 	PG_CATCH();
 	{
-		int			code = geterrcode();
+		const char *state = unpack_sql_state(geterrcode());
 
-		if (code != ERRCODE_DATATYPE_MISMATCH && code != ERRCODE_STATEMENT_TOO_COMPLEX && ERRCODE_TO_CATEGORY(code) != ERRCODE_DATA_EXCEPTION)
+		/* jsonb refuses a value with class 22 (data exception) or 54 (program limit exceeded). */
+		if (geterrcode() != ERRCODE_DATATYPE_MISMATCH && strncmp(state, "22", 2) != 0 && strncmp(state, "54", 2) != 0)
 			PG_RE_THROW();
 		MemoryContextSwitchTo(caller);
 		FlushErrorState();
