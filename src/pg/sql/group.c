@@ -171,8 +171,7 @@ group_warn_of_consumers(const LockedGroup *group)
 	qlog_unlock_state();
 	if (is_in_use)
 		ereport(WARNING,
-				(errcode(ERRCODE_OBJECT_IN_USE),
-				 errmsg("consumer group \"%.*s\" of queue \"%.*s\" still has consumers",
+				(errmsg("consumer group \"%.*s\" of queue \"%.*s\" still has consumers",
 						QLOG_NAME(group->name), QLOG_NAME(group->queue_name)),
 				 errdetail("A consumer that may create groups creates this one again, and then also gets the finished messages that the queue still keeps."),
 				 errhint("Stop the consumers, and then drop the group again if it has returned.")));
