@@ -22,6 +22,7 @@ PROGRAMS = {
 PATIENCE_SECONDS = 400
 
 # Each consumer calls app.job for a message. It returns 'fail' or 'reject' if the consumer is to do that in its own language.
+# The worker in plain SQL also knows 'snooze'.
 JOB = """
 CREATE FUNCTION app.job(n int, payload json) RETURNS text LANGUAGE plpgsql AS $$
 BEGIN

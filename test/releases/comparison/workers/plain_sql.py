@@ -22,6 +22,8 @@ def work(lease, payload):
         db.execute("SELECT queue_ack(%s, strict => true)", [lease])
     if verdict == "fail":
         db.execute("SELECT queue_nack(%s, reason => 'the job fails')", [lease])
+    elif verdict == "snooze":
+        db.execute("SELECT queue_release(%s, delay => '20 ms')", [lease])
     elif verdict == "reject":
         db.execute("SELECT queue_reject(%s, reason => 'the job is rejected')", [lease])
 
