@@ -1,4 +1,4 @@
-# The recipes of doc/howto/throttling.md keep their limits with concurrent workers, of which one dies.
+# The SQL of doc/howto/throttling.md does what it says. Its recipe for a slow rate holds with concurrent workers, of which one dies.
 # Needs: python3-psycopg
 #
 # Each worker is a session that runs the page's own pop. In each round, all idle workers pop at the same time.
@@ -8,20 +8,19 @@ use strict;
 use warnings;
 
 use IPC::Run ();
-use List::Util 'max';
+use List::Util qw(maxstr sum);
 use QlogNode;
 use QlogPage;
 use QlogWire;
 use Test::More;
 
 my $page = 'doc/howto/throttling.md';
-my ($make_exports, $pop_export, $make_calls, $pop_call) = map { $_->{code} } page_blocks($page, 'sql');
+my ($batch_by_time, $debounce, $make_calls, $pop_call) = grep { /window_end|pop_in_turn/ } map { $_->{code} } page_blocks($page, 'sql');
 my $node = QlogNode->started('main', extension => 0, conf => ['fsync = off']);
 my $runner;
 
 END { local $? = $?; $runner->kill_kill(grace => 1) if $runner; }
 
-srand 916;
 page_database($node, $_) foreach qw(pasted shop);
 page_sql_ok($node, 'pasted', $page, 'app');
 
@@ -74,49 +73,37 @@ sub kill_worker
 	return delete($worker->{job})->[0];
 }
 
-subtest 'at most three jobs at once' => sub {
-	my @workers = map { { session => session() } } 1 .. 8;
-	my (@done, @counts);
-
-	$db->value("$make_exports; select queue_set('exports', 'lease', '1 h')");
-	my @busy = pop_together($pop_export, @workers);
-	is(scalar @busy, 3, 'three of eight workers get a job');
-
-	my $lease = kill_worker($busy[0]);
-	is(scalar pop_together($pop_export, @workers), 0, "a dead worker's job keeps its place");
-	end_lease($lease);
-	is(scalar pop_together($pop_export, @workers), 1, 'until its lease ends');
-
-	$db->value(q{select queue_set('exports', 'partition_concurrency', '5')});
-	is(scalar pop_together($pop_export, @workers), 2, 'a higher limit holds at once');
-	push @done, map { finish($_) } grep { $_->{job} } @workers;
-	$db->value(q{select queue_set('exports', 'partition_concurrency', '3')});
-
-	@busy = pop_together($pop_export, @workers);
-	$db->value("select queue_nack(${\ delete($busy[0]{job})->[0]}, retry_after => '1 h')");
-	is(scalar pop_together($pop_export, @workers), 1, 'a job that waits for its retry has no place');
-	$db->value(q{update qlog_messages set visible_at = now() where queue = 'exports' and state = 'retrying'});
-
-	my $waiter = session();
-	$waiter->send_query(q{call queue_wait('exports', '1 h')});
-	$node->wait_until(sub { $db->value(q{select waiting from qlog_stat_queues where queue = 'exports'}) }, 'a waiter');
-	push @done, finish($busy[1]);
-	is($waiter->result->{error}, undef, 'an ack wakes a worker that waits for a place');
+# Repeats a push of the page, with a window of a second in place of five minutes, until it has met three windows.
+# Returns the number of pushes in each window, by its end.
+sub push_steadily
+{
+	my ($block) = @_;
+	my ($push) = $block =~ s/5 min/1 s/gr =~ /^(SELECT .*?);/ms;
+	my %pushes;
 
 	$node->wait_until(
 		sub {
-			pop_together($pop_export, @workers);
-			@busy = grep { $_->{job} } @workers;
-			push @counts, scalar @busy;
-			push @done, map { finish($_) } grep { rand() < 0.6 } @busy;
-			return @done == 30;
+			$db->value("begin; $push");
+			$pushes{ $db->value(q{select window_end('1 s')}) }++;
+			$db->value('commit');
+			return keys %pushes == 3;
 		},
-		'all exports');
-	is(max(@counts), 3, 'three jobs have run at once, and never more');
-	is_deeply([ sort { $a <=> $b } @done ], [ 1 .. 30 ], 'each job is done once');
+		'three windows');
+	return %pushes;
+}
 
-	$db->value(q{select count(queue_push('exports', '0')) from generate_series(1, 8)});
-	is(scalar pop_together($pop_export, @workers), 8, 'jobs without a partition are not limited');
+subtest 'windows of time' => sub {
+	$db->value($batch_by_time =~ s/^SELECT.*//msr);
+	is($db->value(q{select window_end('1 h') = date_trunc('hour', now(), 'UTC') + '1 h'}), 't', 'all pushes of a window are due at its end');
+
+	my %pushes = push_steadily($batch_by_time);
+	my $clicks = 3 * sum values %pushes;
+	$node->wait_until(sub { $db->value(q{select ready from qlog_stat_queues where queue = 'clicks'}) == $clicks }, 'the last window');
+	is($db->value("select now() >= '${\ maxstr keys %pushes}'"), 't', 'the clicks wait for the end of their window');
+
+	push_steadily($debounce);
+	is($db->value(q{select count(*) from qlog_messages where queue = 'previews'}), 3, 'steady pushes leave one job for each window');
+	is($db->value(q{select count(*) from qlog_messages where queue = 'previews' and visible_at > window_end('1 s')}), 0, 'none waits beyond its window');
 };
 
 subtest 'a rate for each tenant' => sub {
