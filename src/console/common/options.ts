@@ -18,9 +18,13 @@ export const OPTIONS: Record<string, Option[]> = {
     { name: 'lease', standard: '60 s', meaning: 'How long a pop holds its messages.' },
     { name: 'delay', standard: '0', meaning: 'The delay of pushes that give none.' },
     { name: 'ordered', standard: 'false', meaning: 'Delivers messages without a key in order too.', choices },
+    { name: 'concurrency_limit', standard: '0', meaning: 'Messages that a group may hold at once; 0 means no limit.' },
     { name: 'partition_concurrency', standard: '0', meaning: 'Messages of one key that a group may hold at once; 0 keeps their order.' },
     { name: 'rate_limit', standard: '0', meaning: 'Deliveries to each group within rate_period; 0 means no limit.' },
     { name: 'rate_period', standard: '1 s', meaning: 'The period of rate_limit.' },
+    { name: 'partition_rate_limit', standard: '0', meaning: 'Deliveries of one key to each group within partition_rate_period; 0 means no limit.' },
+    { name: 'partition_rate_period', standard: '1 s', meaning: 'The period of partition_rate_limit, at most 1 min.' },
+    { name: 'fair_partitions', standard: 'false', meaning: 'A pop prefers the key with the fewest leased messages.', choices },
   ],
   Failures: [
     { name: 'retry_limit', standard: '3', meaning: 'Retries before a message becomes a dead letter; -1 means no limit.' },

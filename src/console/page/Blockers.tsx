@@ -3,6 +3,7 @@ import { Alert, Stack, Text } from '@mantine/core';
 import type { ReactElement } from 'react';
 import type { BlockedKey, Blocker, Queue } from '../common/answers';
 import { useRead } from './api';
+import { limitBehind } from './limits';
 import { Listing, Loaded, Name, Time } from './parts';
 
 /** The reasons of qlog_blocked_partitions. */
@@ -12,11 +13,11 @@ const REASONS: Record<string, string> = {
   delay: 'An earlier message of its key sleeps, waits for an event or was rescheduled.',
   pause: 'Pops are paused.',
   order: 'An earlier message of its key is being committed, or is becoming a dead letter.',
-  rate: 'The group has used up its rate_limit.',
-  concurrency: 'Its key has reached partition_concurrency.',
   limit: 'Too many messages are leased.',
   memory: 'The queue has reached its share of the memory.',
 };
+
+const IN_LINE = 'Many jobs have met conflicts. This one, or an earlier one of its key, waits in line for its next try.';
 
 const EXPLANATIONS = {
   statement: { certain: 'The job waits for a lock of this session.', perhaps: 'The job\'s worker waits for a lock of this session, for this job or for other work.' },
@@ -50,11 +51,13 @@ function Session({ blocker }: { blocker: Blocker }): ReactElement {
   );
 }
 
-function Key({ queue: { groups }, blocked: { consumer_group, reason, blocked_until } }: { queue: Queue; blocked: BlockedKey }): ReactElement {
+function Key({ queue, blocked: { consumer_group, reason, blocked_until } }: { queue: Queue; blocked: BlockedKey }): ReactElement {
+  const limit = limitBehind(reason, queue, consumer_group);
+  const text = reason === 'retry' && blocked_until === null ? IN_LINE : REASONS[reason];
   return (
     <Alert color="yellow" title="It is due, but no worker can take it" role="note">
-      {groups.length > 1 && <>In the group <b><Name name={consumer_group} /></b>: </>}
-      {REASONS[reason] ?? `Its key is blocked: ${reason}.`}
+      {queue.groups.length > 1 && <>In the group <b><Name name={consumer_group} /></b>: </>}
+      {limit === undefined ? text ?? `Its key is blocked: ${reason}.` : `It waits because ${limit} is reached.`}
       {blocked_until !== null && <> That ends <Time at={blocked_until} /> at the latest.</>}
     </Alert>
   );

@@ -8,6 +8,7 @@ import { LeaseDialog } from './dialogs';
 import { Findings } from './Findings';
 import { count, duration, partOf, plural, short } from './format';
 import { Holder } from './Holders';
+import { limitBehind } from './limits';
 import { Count, Empty, Figures, Go, Grid, Loaded, Name, Panel, Time } from './parts';
 import { Plot } from './Plot';
 import type { Chart } from './Plot';
@@ -38,8 +39,6 @@ const BLOCKED_BY: Record<string, string> = {
   delay: 'an earlier message is postponed, such as a job that sleeps',
   pause: 'pops are paused',
   order: 'an earlier message is being committed',
-  concurrency: 'partition_concurrency is reached',
-  rate: 'rate_limit is reached',
   limit: 'too many messages are leased',
   memory: 'the queue has used up its memory',
 };
@@ -78,7 +77,13 @@ function Groups({ queue: { queue, groups } }: { queue: Queue }): ReactElement {
   );
 }
 
-function Keys({ queue: { queue, groups } }: { queue: Queue }): ReactElement {
+function because(reason: string, queue: Queue, group: string): string {
+  const limit = limitBehind(reason, queue, group);
+  return limit === undefined ? BLOCKED_BY[reason] ?? reason.replace(/^lock by /, 'a message is locked by ') : `${limit} is reached`;
+}
+
+function Keys({ queue: details }: { queue: Queue }): ReactElement {
+  const { queue, groups } = details;
   const link = (key: string, state?: string): ReactElement => <Go href={to('messages', { queue, state, key })}><Name name={key} empty="no key" /></Go>;
   return (
     <Loaded read={useRead('keys', { queue })}>{({ busiest, blocked }) => (
@@ -97,7 +102,7 @@ function Keys({ queue: { queue, groups } }: { queue: Queue }): ReactElement {
             <Grid rows={blocked} columns={[
               { title: 'Key', cell: (row) => link(row.partition, { lease: 'leased', retry: 'retrying', delay: 'delayed' }[row.reason]) },
               groups.length > 1 && { title: 'Group', cell: (row) => <Name name={row.consumer_group} /> },
-              { title: 'Because', is: ['filling'], cell: (row) => BLOCKED_BY[row.reason] ?? row.reason.replace(/^lock by /, 'a message is locked by ') },
+              { title: 'Because', is: ['filling'], cell: (row) => because(row.reason, details, row.consumer_group) },
               { title: 'Waiting', is: ['number'], cell: (row) => <Count n={row.messages} /> },
               { title: 'Ends', is: ['number', 'wide'], cell: (row) => <Time at={row.blocked_until} /> },
             ]} />

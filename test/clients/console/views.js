@@ -100,6 +100,22 @@ run({
     await shows(panel(page, '0 of 55 queues'), /No queue has this in its name/);
   },
 
+  async 'a blocked key and its message name their limit'() {
+    const limits = {
+      concurrency_limit: { concurrency_limit: 1, partition_concurrency: 5 },
+      partition_concurrency: { concurrency_limit: 5, partition_concurrency: 1 },
+      partition_rate_limit: { partition_rate_limit: 1, partition_rate_period: '1 min', partition_concurrency: 5 },
+    };
+    for (const [queue, options] of Object.entries(limits)) {
+      await sql(`SELECT queue_create('${queue}', '${JSON.stringify(options)}')`);
+      await fill(queue, 1, 2, 'ann');
+      await sql(`SELECT FROM queue_pop('${queue}', lease => '1 h')`);
+      await shows(panel(await open('queue', { queue }), 'Blocked keys').locator('tbody tr'), new RegExp(`^ann ${queue} is reached 1`));
+    }
+    const id = await sql("SELECT message_id FROM qlog_messages WHERE queue = 'concurrency_limit' AND state = 'ready'");
+    await shows((await open('message', { queue: 'concurrency_limit', id })).getByRole('note'), /It waits because concurrency_limit is reached/);
+  },
+
   async 'a queue shows its plots, groups, keys and leases, and its rates follow the traffic'() {
     await sql("SELECT queue_create('orders'); SELECT queue_subscribe('orders', 'audit')");
     await fill('orders', 1, 7, 'ann');
