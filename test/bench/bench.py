@@ -28,6 +28,7 @@ import start
 import steps
 import stream
 import table
+import tenants
 import timelines
 import workers
 from measure import REPS, RESULTS, SECS, WORK, install, psql
@@ -38,7 +39,7 @@ DEFAULT = [costs.case_overhead, calls.case_calls, calls.case_single_pushes,
            workers.case_workers, workers.case_worker_keys, workers.case_python_workers, stream.case_python_stream, stream.case_python_snapshot,
            acks.case_worker_acks, shapes.case_push, shapes.case_variants, shapes.case_pop, shapes.case_layouts, shapes.case_standby, shapes.case_pgmq,
            outcomes.case_worker_outcomes, outcomes.case_worker_flows, steps.case_worker_steps, timelines.case_picture, timelines.case_steady,
-           ceilings.case_ceilings, pgmq_long.case_pgmq_long, keys.case_keys,
+           ceilings.case_ceilings, pgmq_long.case_pgmq_long, keys.case_keys, tenants.case_tenants,
            bystander.case_beside_fan_out, bystander.case_beside_herd]
 OPTIONAL = [scaling.case_report, costs.case_costs, holds.case_holds, neighbours.case_neighbours, table.case_scan, table.case_by_id, pages.case_pages,
             start.case_start_partitions, start.case_start_logs, crowds.case_crowds, workers.case_worker_memory,

@@ -161,6 +161,14 @@ def single_pushes_block() -> str:
             + f"\n\n{origin('single_pushes')}")
 
 
+def tenants_block() -> str:
+    figures = RESULTS["tenants"]
+    rows = [["three at once: jobs that run before a second tenant's first, behind 100,000", str(figures["jobs before the second tenant"])],
+            ["50 keys at two a second: deliveries for each job", f"{figures['deliveries for each job']:.2f}"],
+            ["the time of a pop among 100,000 throttled keys vs. that among 100", against("pops among throttled keys", "few", "many")]]
+    return table(["figure", "qlog"], rows) + f"\n\n{origin('tenants')}"
+
+
 def handler_blocks() -> dict[str, str]:
     return {
         "handlers": table(["four workers", "jobs a second", "vs. the Node.js runner", "vs. a loop over pgmq"],
@@ -281,6 +289,8 @@ def main(directory: str) -> None:
             texts["stream_snapshot"] = pairs(STREAM_SNAPSHOT)
         if "job: keys" in RESULTS:
             texts["keys"] = pairs(KEYS)
+        if "tenants" in RESULTS:
+            texts["tenants"] = tenants_block()
         if "sections" in RESULTS:
             texts["ceilings"] = ceilings_block()
         if SETUPS.keys() & NEIGHBOURS.keys():
