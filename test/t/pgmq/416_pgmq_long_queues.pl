@@ -86,7 +86,7 @@ is(scalar(grep { result(find("{\"n\": $_}")) } 2996 .. 2999), 2, 'so does a limi
 # The delayed message enters its group behind the second one, which the read leases first and then hands back.
 fill(1);
 $db->value(q{select pgmq.delete('q', 1), queue_set('q', 'concurrency_limit', '1')});
-$db->value(q{select count(*) from pgmq.send('q', '{}', '{"x-pgmq-group": "a"}', 1), pgmq.send('q', '{}', '{"x-pgmq-group": "a"}', 0)});
+$db->value(q{select pgmq.send('q', '{}', '{"x-pgmq-group": "a"}', 1), pgmq.send('q', '{}', '{"x-pgmq-group": "a"}', 0)});
 $node->poll_sql(q{select ready from qlog_stat_queues where queue = 'q'}, 2);
 is(result(q{select msg_id from pgmq.read_grouped('q', 3600, 5)}), 2, 'a message that a read hands back takes no place from an earlier one');
 
