@@ -89,7 +89,10 @@ seek_count_cursor(SeekWalk *walk, QcCursor *cursor, int *budget)
 {
 	const QcPartition *partition = QC_AT(qlog_state, QcPartition, cursor->partition);
 
-	/* The transaction's own purge takes effect before its seek, in whichever order they were called. */
+	/*
+	 * The transaction's own purge takes effect before its seek, in whichever order they were
+	 * called.
+	 */
 	bool		purges = qlog_stage_purges(walk->scope->queue, partition->id);
 	uint64		start = purges ? partition->next : qc_partition_start(qlog_state, partition);
 	const QcFlight *flight = qc_cursor_seek(qlog_state, cursor, partition->id == walk->partition ? walk->position : 0);

@@ -129,8 +129,9 @@ events_on_release(ResourceReleasePhase phase, bool is_commit, bool is_top_level,
 	(void) arg;
 
 	/*
-	 * PostgreSQL calls this for the children of the transaction's owner first. Settling deletes one
-	 * of them, the owner of the spill files, which must not happen while that child is being released.
+	 * PostgreSQL calls this for the children of the transaction's owner first. Settling deletes
+	 * one of them, the owner of the spill files, which must not happen while that child is being
+	 * released.
 	 */
 	if (!awaits_libraries || CurrentResourceOwner != TopTransactionResourceOwner)
 		return;
