@@ -22,7 +22,7 @@
 
 #include "pg/catalog/owners.h"
 
-#define RENAME_BACK "As a superuser, rename the schema back to %s."
+#define RENAME_BACK "As a superuser, rename the schema back to %s. If another schema has taken that name, rename that one first."
 #define BEFORE_SCHEMA "FROM "
 
 /*
@@ -166,7 +166,7 @@ schemas_describe_owner(Oid schema, StringInfo sentences, StringInfo commands)
 
 	/* The role may have its own tables there, unless the schema is an internal one. */
 	if (!qlog_extensions_have(NamespaceRelationId, schema))
-		appendStringInfo(commands, " GRANT ALL ON SCHEMA %s TO %s;", quote_identifier(name),
+		appendStringInfo(commands, " GRANT ALL ON SCHEMA %s TO %s WITH GRANT OPTION;", quote_identifier(name),
 						 quote_identifier(GetUserNameFromId(owner, false)));
 }
 
@@ -199,6 +199,7 @@ qlog_schemas_check(const char **detail, const char **hint)
 	}
 	*detail = psprintf("%sAn owner can drop its schema with qlog's extensions and their data, and put its own functions in their place.",
 					   sentences->data);
-	*hint = psprintf("If that is not intended, run as a superuser:%s", commands->data);
+	*hint = psprintf("A role with CREATE on a schema can overload the functions there, so do not call them as a superuser. "
+					 "To take the schemas over, run as a superuser:%s", commands->data);
 	return "warning";
 }

@@ -43,6 +43,7 @@ is(join(' ', $status, $detail =~ /Role "team" owns the schema "(\w+)"/g), 'warni
 $node->sql($hint =~ s/.*?://r);
 like($node->sql($check), qr/^ok\|/, 'the commands of its hint end the warning');
 is(as_team('create table public.orders (); create table pgmq.notes ()'), 'ok', 'and the team can still create tables');
+is($node->sql(q{select has_schema_privilege('team', 'public', 'create with grant option')}), 't', 'and let other roles do so');
 
 # ---- A schema that a superuser has renamed, or its owner under an older library
 
