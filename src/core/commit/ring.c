@@ -315,6 +315,8 @@ ring_write_log(QcState *st, QcRing *ring, QcFiles *files, Walk walk, uint64_t st
 
 #define LOGS_AT_ONCE 64
 
+_Static_assert(QC_RING_WIDE_FROM <= LOGS_AT_ONCE, "an entry that cannot be joined with others is written by its owner");
+
 /*
  * Advance the walk over as many entries as touch at most LOGS_AT_ONCE logs together. Returns the
  * number of these logs, and the last entry's seq in *last_seq. If the first entry alone touches

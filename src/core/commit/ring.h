@@ -22,7 +22,7 @@
 #include "core/state/log.h"
 
 #define QC_RING_WIDE_PART_FROM 16	/* for a part of a transaction, since all its parts add up */
-#define QC_RING_WIDE_FROM 128	/* the default of QcRing.wide_from */
+#define QC_RING_WIDE_FROM 64	/* the default of QcRing.wide_from */
 
 /* One record or file header of an entry, and its place in a log file. */
 typedef struct QcPart

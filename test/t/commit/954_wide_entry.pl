@@ -35,7 +35,7 @@ sub writes_of
 sub writes_of_pop { return writes_of(q{select count(*) from queue_pop('mail')}, 1) }
 
 writes_of_pop();
-foreach my $queues (15, 128, 1000)
+foreach my $queues (15, 64, 1000)
 {
 	fan_out($queues, $queues);
 	cmp_ok(writes_of_pop(), '<', $queues < 16 ? 20 : 8, "a pop writes little after a push to $queues queues");
@@ -46,7 +46,7 @@ $node->sql(q{select count(queue_push('tenant' || i, '4', 'new')) from generate_s
 cmp_ok(writes_of_pop(), '<', 20, 'also if each push creates a partition, so that the parts have fewer logs');
 
 # These are left to the next writer, which joins the records of many commits.
-foreach my $queues (16, 50, 127)
+foreach my $queues (16, 50, 63)
 {
 	cmp_ok(writes_of("select count(queue_push('tenant' || i, '3')) from generate_series(1, $queues) i", $queues),
 		'<', 8, "a push to $queues queues does not write their files");
@@ -61,6 +61,6 @@ is(messages(1), 160, 'and the next writer makes up for them');
 fan_out(160, 2);
 $node->kill9_everything;
 $node->start;
-is($node->sql(q{select count(*) from qlog_messages where queue like 'tenant%'}), 15 + 128 + 2 * 1000 + 16 + 50 + 127 + 2 * 160, 'a crash loses nothing');
+is($node->sql(q{select count(*) from qlog_messages where queue like 'tenant%'}), 15 + 64 + 2 * 1000 + 16 + 50 + 63 + 2 * 160, 'a crash loses nothing');
 
 done_testing();
