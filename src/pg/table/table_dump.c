@@ -311,7 +311,10 @@ dump_may_displace(const DumpTable *table, const DumpTable *other, const QlogQueu
 	Standing	own = dump_standing(table, queue);
 	Standing	others = dump_standing(other, queue);
 
-	if ((table->fields & other->fields & FIELD(DEDUP_ID)) == 0 || (other->fields & ~table->fields) == 0)
+	/* With the same columns, jsonb still rewrites a payload, and leaves out some messages. */
+	bool		keeps_less = (other->fields & ~table->fields) != 0 || (other->shows_any && !table->shows_any);
+
+	if ((table->fields & other->fields & FIELD(DEDUP_ID)) == 0 || !keeps_less)
 		return false;
 
 	/* If each has a column that the other lacks, only one of them gives way. */
@@ -359,7 +362,7 @@ qlog_table_dump_queue(Oid table, const QlogListed *queue)
 	if (fuller != NULL)
 		ereport(WARNING,
 				(errmsg("table %s is dumped without the dedup ids of queue \"%.*s\"", qlog_table_name(table), QLOG_NAME(queue->name)),
-				 errdetail("A restore could otherwise drop the rows of table %s, which has further columns, as duplicates.",
+				 errdetail("A restore could otherwise drop the rows of table %s, which keeps more of a message, as duplicates.",
 						   qlog_table_name(fuller->oid)),
 				 errhint("Dump only the rows of that table.")));
 

@@ -90,6 +90,15 @@ subtest "a reader's smaller table" => sub {
 	$node->sql('drop foreign table a_load');
 };
 
+subtest 'a table with all columns, but of type jsonb' => sub {
+	add_table('a_jsonb', 'billing', 'charges', $whole =~ s/json/jsonb/gr);
+	my ($dumped, $restored) = dump_and_restore();
+
+	is(scalar(grep { /a_jsonb is dumped without the dedup ids/ } @$dumped), 1, 'displaces no exact payload');
+	is_deeply($restored, [$twice], 'and the restore warns');
+	$node->sql('drop foreign table a_jsonb');
+};
+
 subtest 'two equal tables of the owner' => sub {
 	add_table('z_whole', 'billing', 'charges', $whole);
 	is_deeply([ (dump_and_restore('--inserts'))[ 0, 1 ] ], [ [$twice], [$twice] ], 'give one warning each time');
