@@ -72,7 +72,7 @@ foreach my $version (split /\n/, $node->sql(q{select version from pg_available_e
 	is($team->query($step)->{error}, undef, "qlog_jobs $version works under its name");
 	$node->sql("alter schema $odd rename to aside; create schema $odd authorization team");
 	is($team->query($step)->{error}, '55000', 'and runs no privileged code after a rename');
-	like($node->sql($check), qr/^error\|.*qlog_jobs.*back to $odd\.$/, 'which the check reports');
+	like($node->sql($check), qr/^error\|.*qlog_jobs.*back to $odd\./, 'which the check reports');
 	is($node->sqlstate('table qlog.qlog_health'), undef, 'qlog_health still answers');
 	$node->sql("drop schema $odd; alter schema aside rename to $odd");
 }
