@@ -29,6 +29,7 @@
 #include "pg/files/sleepers.h"
 #include "pg/files/standby_check.h"
 #include "pg/health/job_findings.h"
+#include "pg/health/slow_commits.h"
 #include "pg/message/limit_walk.h"
 #include "pg/message/lockers.h"
 #include "pg/shared/gate.h"
@@ -44,6 +45,7 @@ PG_FUNCTION_INFO_V1(qlog_health);
 #define FOLLOWER_US		(60 * QC_SECOND)
 #define PROCESS_US		(60 * QC_SECOND)	/* for which a handler may wait for a process */
 #define LOCK_US			QC_SECOND	/* younger locks are those of statements at work */
+#define COMMIT_US		(5 * QC_SECOND) /* for which a commit may hide later messages */
 #define LIMIT_RATIO		0.7
 #define DISK_RATIO		0.9
 #define FAILURES_MIN	10		/* in a row */
@@ -303,12 +305,28 @@ health_judge_locks(Health *health, const List *lockers, uint64 queue)
 }
 
 static void
+health_judge_commits(Health *health, const List *commits, uint64 queue)
+{
+	for (int i = 0; i < list_length(commits); i++)
+	{
+		const QlogSlowCommit *commit = list_nth(commits, i);
+
+		if (commit->queue == queue)
+			qlog_health_add(health, SEVERITY_WARNING, "commit_waiting",
+							psprintf("The commit of pid %u has lasted %s, and hides %s.", commit->pid, health_duration(commit->age_us),
+									 qlog_health_count(commit->messages, "later message")),
+							"pg_stat_activity shows what the process waits for, such as a standby or a worker of Citus. Other partitions are not held up.");
+	}
+}
+
+static void
 health_judge_queues(Health *health)
 {
 	QlogStatGroup *groups = palloc(QC_GROUPS_MAX * sizeof(QlogStatGroup));
 	uint32		nids;
 	uint64	   *ids = qlog_list_queues(MyDatabaseId, InvalidOid, &nids);
 	List	   *lockers = qlog_lockers(0);
+	List	   *commits = qlog_slow_commits(Min(COMMIT_US, health->idle_us));
 	QlogStatName name;
 
 	health->queue = &name;
@@ -330,6 +348,7 @@ health_judge_queues(Health *health)
 							paused == QC_QUEUE_NO_PUSH ? "Pushes are paused." : paused == QC_QUEUE_NO_POP ? "Pops are paused." : "Pushes and pops are paused.",
 							"queue_resume() ends the pause.");
 		health_judge_locks(health, lockers, ids[i]);
+		health_judge_commits(health, commits, ids[i]);
 		for (health->group = groups; health->group < groups + n; health->group++)
 			health_judge_group(health, ids[i], health->group, &troubled);
 		health->group = NULL;
