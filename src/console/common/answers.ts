@@ -19,6 +19,8 @@ export interface Status {
   version: string;
   read_only: 'switch' | 'standby' | 'transactions' | null;
   monitor: boolean;
+  /** Present if the database is a node of Citus, whose other nodes may have queues of their own. */
+  citus?: boolean;
 }
 
 /** Messages a second. */

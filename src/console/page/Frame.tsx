@@ -97,6 +97,7 @@ export function Frame({ children }: { children: ReactNode }): ReactElement {
       </header>
       <Stack component="main" ref={main} tabIndex={-1}>
         {failure && <ProblemNote problem={failure.problem}>{failure.problem.kind === 'token' && <TokenForm />}</ProblemNote>}
+        {status?.citus && <Text size="sm" c="dimmed">This console shows one node of a Citus cluster. Other nodes may have queues of their own.</Text>}
         <div className={failure && 'stale'}><Tick value={tick}>{children}</Tick></div>
       </Stack>
     </>

@@ -175,6 +175,7 @@ export class Database {
     const { rows: [found] } = await line.send<Status & { schema: string | null; jobs: string | null; held: boolean; steps: boolean; tries: boolean; router: string[] | null }>(sql`
       SELECT current_database() AS database, current_user AS role, split_part(current_setting('server_version'), ' ', 1) AS postgres,
         extversion AS version, nspname AS schema, pg_has_role('pg_monitor', 'USAGE') AS monitor,
+        EXISTS (SELECT FROM pg_extension WHERE extname = 'citus') AS citus,
         (SELECT nspname FROM pg_extension JOIN pg_namespace AS n ON n.oid = extnamespace WHERE extname = 'qlog_jobs') AS jobs,
         EXISTS (SELECT FROM pg_extension JOIN pg_class AS c ON relnamespace = extnamespace AND relname = 'job_held_flows'
           WHERE extname = 'qlog_jobs' AND has_schema_privilege(relnamespace, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')) AS held,
@@ -190,8 +191,9 @@ export class Database {
         hint: 'Name another database, or run CREATE EXTENSION qlog_own_schema CASCADE in this one.',
       });
     }
-    const { schema, jobs, held, steps, tries, database, role, postgres, version, monitor, read_only } = found;
-    const status = { database, role, postgres, version, monitor, read_only };
+    const { schema, jobs, held, steps, tries, database, role, postgres, version, monitor, read_only, citus } = found;
+    const status: Status = { database, role, postgres, version, monitor, read_only };
+    if (citus) status.citus = true;
     if (['1.0', '1.1'].includes(status.version)) {
       throw new Trouble({ kind: 'version', title: 'This qlog is too old for the console', detail: `The database has qlog ${status.version}.`, hint: UPDATE_HINT });
     }
