@@ -1392,6 +1392,17 @@ Errors: 42501 (not a member of pg_monitor).';
 REVOKE ALL ON FUNCTION qlog_check_setup() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION qlog_check_setup() TO pg_monitor;
 
+CREATE FUNCTION qlog_citus_two_phase(enable boolean DEFAULT true) RETURNS boolean
+AS 'MODULE_PATHNAME', 'qlog_citus_two_phase' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION qlog_citus_two_phase(boolean) IS
+'Makes the pushes and acks of a Citus coordinator atomic with the rows of a single
+  worker, by a commit in two phases.
+It holds for this database until a call with false, and warns if workers have queues.
+Returns whether the call has changed anything.
+Errors: 42501 (not a superuser), 55000 (not a coordinator), 42P06 (an ordinary role has
+  the schema _qlog_citus), 25006, 57P03.';
+REVOKE ALL ON FUNCTION qlog_citus_two_phase(boolean) FROM PUBLIC;
+
 CREATE FUNCTION qlog_verify(queue text DEFAULT NULL, deep boolean DEFAULT false, OUT queue text, OUT file text, OUT "position" bigint, OUT bytes bigint,
                             OUT partition text, OUT first_position bigint, OUT messages bigint, OUT finding text) RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'qlog_verify' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10;

@@ -2,8 +2,8 @@
  * citus.h
  *		What qlog knows of Citus.
  *
- * qlog calls no function of Citus and reads none of its tables. It goes by what any user can see: a setting, and the
- * application name of a session.
+ * qlog is not linked with Citus. It goes by what any user can see: a setting, the application name of a session, and
+ * for pg/xact/two_phase.h the SQL functions and tables of Citus.
  */
 #ifndef QLOG_BASE_CITUS_H
 #define QLOG_BASE_CITUS_H

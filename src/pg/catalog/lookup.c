@@ -22,6 +22,7 @@
 #include "pg/catalog/tasks.h"
 #include "pg/shared/shmem.h"
 #include "pg/shared/tasks_due.h"
+#include "pg/xact/forwarded.h"
 
 #include "core/delivery/volume.h"
 #include "core/state/succession.h"
@@ -536,10 +537,9 @@ qlog_queue_for_push(QlogName name, QlogQueue *queue)
 	if (qlog_queue_find(name, queue))
 	{
 		lookup_check_push(queue, name);
+		qlog_forwarded_check_push();
 		return;
 	}
-	if (!qlog_auto_create)
-		lookup_no_such_queue(name);
 
 	/*
 	 * Citus has chosen this node, and the client may not know that. Nobody might ever pop from a
@@ -550,8 +550,9 @@ qlog_queue_for_push(QlogName name, QlogQueue *queue)
 				(errcode(ERRCODE_UNDEFINED_OBJECT),
 				 errmsg("queue \"%.*s\" does not exist on this node", QLOG_NAME(name)),
 				 errdetail("Citus runs the call on the node that has the rows, and each node has its own queues."),
-				 errhint("To push on the node to which you are connected, loop over the rows in a function or a DO block. "
-						 "Otherwise call queue_create() on each worker.")));
+				 errhint(QLOG_HINT_LOOP " For a delegated function or a trigger, call queue_create() on each worker.")));
+	if (!qlog_auto_create)
+		lookup_no_such_queue(name);
 	qlog_acl_check_create(name);
 	if (qlog_stage_find_queue(name) != NULL)
 	{

@@ -23,6 +23,7 @@
 #include "pg/defense/schema_names.h"
 #include "pg/defense/table_locks.h"
 #include "pg/defense/triggers.h"
+#include "pg/xact/two_phase.h"
 
 static object_access_hook_type previous_access_hook = NULL;
 static ProcessUtility_hook_type previous_utility_hook = NULL;
@@ -47,6 +48,12 @@ defense_check_truncate(Oid table)
 				 errmsg("permission denied for table %s", name),
 				 errdetail("Only the functions of qlog change this table."),
 				 errhint("Use handler_drop() or schedule_drop().")));
+	if (!superuser() && list_member_oid(qlog_two_phase_relations(), table))
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("permission denied for table %s", name),
+				 errdetail("The lock would stop the commits of other roles."),
+				 errhint("Leave out this table, which is always empty.")));
 	qlog_triggers_check(table, TRIGGER_TYPE_TRUNCATE);
 }
 

@@ -25,6 +25,7 @@
 #include "pg/base/compat.h"
 #include "pg/catalog/extension.h"
 #include "pg/catalog/owners.h"
+#include "pg/xact/two_phase.h"
 
 static uint64 changes;			/* of relations; 0 until the callback is registered */
 
@@ -103,7 +104,7 @@ locks_list_guarded(void)
 	if (listed_at != changes)
 	{
 		uint64		began_at = changes;
-		List	   *relations = locks_add_members(NIL, qlog_extension_oid());
+		List	   *relations = locks_add_members(qlog_two_phase_relations(), qlog_extension_oid());
 		MemoryContext caller;
 
 		relations = locks_add_members(relations, get_extension_oid("qlog_jobs", true));

@@ -3,7 +3,8 @@
  *		Skipping or refusing untrusted triggers when a relation is written (triggers.h).
  *
  * A trigger is untrusted if it runs code of a role that may not become the owner of its table
- * (trigger_trust.h). "Our" relations are the members of qlog's extensions.
+ * (trigger_trust.h). "Our" relations are the members of qlog's extensions, and those of
+ * pg/xact/two_phase.h.
  */
 #include "pg/defense/triggers.h"
 
@@ -23,6 +24,7 @@
 #include "pg/base/compat.h"
 #include "pg/catalog/extension.h"
 #include "pg/defense/trigger_trust.h"
+#include "pg/xact/two_phase.h"
 
 /* An entry of `memberships`. */
 typedef struct Membership
@@ -83,7 +85,7 @@ qlog_triggers_guards(Oid relation)
 		return entry->is_ours;
 
 	/* Reading the catalog may run the callback, so the entry is made afterwards. */
-	is_ours = qlog_extensions_have(RelationRelationId, relation);
+	is_ours = qlog_extensions_have(RelationRelationId, relation) || list_member_oid(qlog_two_phase_relations(), relation);
 	entry = hash_search(memberships, &relation, HASH_ENTER, NULL);
 	entry->is_ours = is_ours;
 	return is_ours;

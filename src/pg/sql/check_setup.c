@@ -29,11 +29,13 @@
 #include "utils/lsyscache.h"
 #include "utils/varlena.h"
 
+#include "pg/base/citus.h"
 #include "pg/base/compat.h"
 #include "pg/base/device_hints.h"
 #include "pg/base/settings.h"
 #include "pg/catalog/admin.h"
 #include "pg/catalog/lending_views.h"
+#include "pg/catalog/list.h"
 #include "pg/catalog/owners.h"
 #include "pg/catalog/schemas.h"
 #include "pg/damage/damage.h"
@@ -45,6 +47,7 @@
 #include "pg/shared/gate.h"
 #include "pg/shared/registry.h"
 #include "pg/shared/shmem.h"
+#include "pg/sql/citus_setup.h"
 
 PG_FUNCTION_INFO_V1(qlog_check_setup);
 
@@ -119,7 +122,11 @@ check_preload(void)
 static Verdict
 check_preload_order(void)
 {
-	if (setup_library_index(shared_preload_libraries_string) != 0)
+	int			index = setup_library_index(shared_preload_libraries_string);
+
+	if (index == 1 && qlog_citus_is_loaded())
+		return VERDICT_OK("Only Citus, which must be the first library, comes before qlog.");
+	if (index != 0)
 		return VERDICT_WARNING("Another library is loaded before qlog. It can take the last worker slot, or hold up messages during a commit.",
 							   "List qlog first in shared_preload_libraries, unless the other library must be first.");
 	return VERDICT_OK("qlog is the first library.");
@@ -681,6 +688,27 @@ check_schemas(void)
 	return verdict;
 }
 
+/* QlogQueueFilter: is the queue in this database? */
+static bool
+setup_queue_is_here(const QcQueue *queue, const void *context)
+{
+	(void) context;
+	return queue->database == MyDatabaseId;
+}
+
+static Verdict
+check_citus(void)
+{
+	Verdict		verdict;
+	uint32		nqueues;
+
+	if (!setup_queues_loaded())
+		return VERDICT_SKIPPED("The queues are not loaded.");
+	(void) qlog_list_where(setup_queue_is_here, NULL, &nqueues);
+	verdict.status = qlog_citus_check(nqueues > 0, &verdict.detail, &verdict.hint);
+	return verdict;
+}
+
 /* A check and its name in the result. */
 typedef struct Check
 {
@@ -688,7 +716,7 @@ typedef struct Check
 	Verdict		(*run) (void);
 } Check;
 
-/* Only the first check can run without shared memory. */
+/* Only the first check can run without shared memory. The last one is left out on a server without Citus. */
 static const Check checks[] = {
 	{"preload", check_preload},
 	{"preload_order", check_preload_order},
@@ -708,7 +736,8 @@ static const Check checks[] = {
 	{"moved_queues", check_moved_queues},
 	{"views", check_views},
 	{"owners", check_owners},
-	{"schemas", check_schemas}
+	{"schemas", check_schemas},
+	{"citus", check_citus}
 };
 
 /* Return one row for each check. */
@@ -716,10 +745,11 @@ Datum
 qlog_check_setup(PG_FUNCTION_ARGS)
 {
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
+	size_t		nchecks = lengthof(checks) - (qlog_citus_is_loaded() ? 0 : 1);
 
 	qlog_admin_check(fcinfo, ROLE_PG_MONITOR);
 	InitMaterializedSRF(fcinfo, 0);
-	for (size_t i = 0; i < lengthof(checks); i++)
+	for (size_t i = 0; i < nchecks; i++)
 	{
 		Verdict		verdict = i == 0 || qlog_shared != NULL ? checks[i].run() : VERDICT_SKIPPED("The library is not preloaded.");
 		Datum		values[4];

@@ -9,6 +9,8 @@
 #include "storage/ipc.h"
 #include "utils/memutils.h"
 
+#include "pg/xact/two_phase.h"
+
 #include "core/format/effect.h"
 
 /* The SQLSTATE of the newest error that blame_note_error has seen since the last pop, or 0. */
@@ -67,6 +69,9 @@ qlog_blame_watch(void)
 
 	noted_sqlstate = 0;
 	spares = false;
+
+	/* A rollback cannot read the catalog, and goes by this answer. */
+	(void) qlog_two_phase_is_on();
 	if (bottom == NULL)
 		return;
 	while (bottom != &watcher && bottom->previous != NULL)
@@ -141,7 +146,11 @@ qlog_blame_is_conflict(int sqlstate)
 		NULL
 	};
 
-	return blame_sqlstate_matches(sqlstate, conflicts);
+	/* Citus reports a lost connection, or passes on the last error of a worker that stops. */
+	static const char *const lost_node[] = {"08006", "57P01", "57P02", NULL};
+
+	/* Without two phases the worker may have committed, and each free retry could repeat its rows. */
+	return blame_sqlstate_matches(sqlstate, conflicts) || (blame_sqlstate_matches(sqlstate, lost_node) && qlog_two_phase_is_on());
 }
 
 uint8

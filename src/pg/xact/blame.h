@@ -25,7 +25,7 @@ extern void qlog_blame_watch(void);
 /* Treat any rollback as a conflict, or stop doing so. The next pop stops it too. */
 extern void qlog_blame_spare(bool spare);
 
-/* Is this a clash with another transaction, a lack of resources, an unavailable lock or a late answer? */
+/* Is this a clash with another transaction, a lack of resources, an unavailable lock, a late answer or a lost node of Citus? */
 extern bool qlog_blame_is_conflict(int sqlstate);
 
 /* QC_RELEASE_* for leases of the (sub)transaction that is being rolled back.	 Never raises. */

@@ -14,6 +14,7 @@
 #include "executor/executor.h"
 #include "miscadmin.h"
 #include "tcop/utility.h"
+#include "utils/fmgroids.h"
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
 
@@ -21,14 +22,15 @@
 #include "pg/base/compat.h"
 #include "pg/base/settings.h"
 #include "pg/base/sqlstates.h"
+#include "pg/xact/forwarded.h"
 #include "pg/xact/seen_wal.h"
 #include "pg/xact/stage.h"
+#include "pg/xact/two_phase.h"
 
 bool		qlog_has_late_writers;
 
 static SubTransactionId rows_since; /* the subtransaction of the first rows, or invalid */
-static bool is_plain_write;		/* the client's last statement was an INSERT, UPDATE, DELETE or
-								 * MERGE */
+static bool has_sent_writes;	/* to another node, even if they have changed no row */
 static int	depth;				/* running queries, procedures and DO blocks */
 
 static ExecutorRun_hook_type previous_run;
@@ -50,7 +52,7 @@ qlog_late_writes_are_possible(void)
 bool
 qlog_late_writes_is_part(void)
 {
-	return qlog_has_late_writers && (IsTransactionBlock() || is_plain_write) && qlog_citus_owns_session();
+	return qlog_has_late_writers && (IsTransactionBlock() || qlog_forwarded_kind() == QLOG_FORWARDED_WRITE) && qlog_citus_owns_session();
 }
 
 static void
@@ -156,16 +158,78 @@ late_require_ack_afterwards(void)
 				 errhint("Do not repeat the statement. In future, send it and the ack between BEGIN and COMMIT.")));
 }
 
+/* Might the plan write on another node? A custom scan of no table may call a function there. */
+static bool
+late_may_send_writes(const PlannedStmt *plan)
+{
+	return qlog_late_writes_in_plan(plan) || (IsA(plan->planTree, CustomScan) && late_count_sources(plan, RTE_RELATION) == 0);
+}
+
+/* The statement that asks for two phases is not the client's. */
+static void
+late_request_two_phases(void)
+{
+	depth++;
+	PG_TRY();
+	{
+		qlog_two_phase_request();
+	}
+	PG_FINALLY();
+	{
+		depth--;
+	}
+	PG_END_TRY();
+}
+
+void
+qlog_late_writes_pre_commit(void)
+{
+	if (has_sent_writes)
+		late_request_two_phases();
+}
+
+/* Has Citus sent the statement that begins? AFTER triggers and the checks of foreign keys run when `depth` is 0 again. */
+static bool
+late_is_forwarded(void)
+{
+	return depth == 0 && qlog_citus_owns_session() && DatumGetInt32(OidFunctionCall0(F_PG_TRIGGER_DEPTH)) == 0;
+}
+
+static QlogForwarded
+late_classify(const PlannedStmt *plan)
+{
+	if (plan->commandType != CMD_SELECT)
+		return QLOG_FORWARDED_WRITE;
+	return !plan->hasModifyingCTE && late_count_sources(plan, RTE_RELATION) > 0 ? QLOG_FORWARDED_READ : QLOG_FORWARDED_OTHER;
+}
+
+/* Take note of a statement that is about to run. */
+static void
+late_before_run(const PlannedStmt *plan)
+{
+	if (late_is_forwarded())
+		qlog_forwarded_begin(late_classify(plan));
+	if (plan->commandType != CMD_SELECT || plan->hasModifyingCTE)
+		qlog_forwarded_note_write();
+	if (depth == 0 && plan->commandType != CMD_SELECT && qlog_require_ack)
+		late_require_ack_first(plan);
+	if (!late_may_send_writes(plan))
+		return;
+	has_sent_writes = true;
+
+	/*
+	 * Outside a transaction block, the worker would commit this statement at once. There may be
+	 * queue work already, such as a push among the values of an INSERT.
+	 */
+	if (depth == 0 && !IsTransactionBlock())
+		late_request_two_phases();
+}
+
 /* The ExecutorRun_hook. */
 static void
 late_run_hook(QLOG_EXECUTOR_RUN_PARAMETERS)
 {
-	if (depth == 0)
-	{
-		is_plain_write = query->operation != CMD_SELECT;
-		if (is_plain_write && qlog_require_ack)
-			late_require_ack_first(query->plannedstmt);
-	}
+	late_before_run(query->plannedstmt);
 	depth++;
 	PG_TRY();
 	{
@@ -178,7 +242,7 @@ late_run_hook(QLOG_EXECUTOR_RUN_PARAMETERS)
 	PG_END_TRY();
 	if (!late_has_changed_rows(query))
 		return;
-	if (depth == 0 && qlog_require_ack && !is_plain_write)
+	if (depth == 0 && qlog_require_ack && query->operation == CMD_SELECT)
 		late_require_ack_afterwards();
 	late_note_rows();
 }
@@ -196,8 +260,10 @@ late_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree, P
 	bool		fills_table = copy != NULL && copy->is_from &&
 		get_rel_relkind(RangeVarGetRelid(copy->relation, NoLock, /* missing_ok */ true)) != RELKIND_FOREIGN_TABLE;
 
-	if (depth == 0)
-		is_plain_write = false;
+	if (late_is_forwarded())
+		qlog_forwarded_begin(QLOG_FORWARDED_OTHER);
+	if (fills_table)
+		qlog_forwarded_note_write();
 	depth += runs_code;
 	PG_TRY();
 	{
@@ -218,7 +284,11 @@ late_on_xact(XactEvent event, void *arg)
 {
 	(void) arg;
 	if (event == XACT_EVENT_COMMIT || event == XACT_EVENT_ABORT || event == XACT_EVENT_PREPARE)
+	{
 		rows_since = InvalidSubTransactionId;
+		has_sent_writes = false;
+		qlog_forwarded_reset();
+	}
 }
 
 /* The children of a subtransaction have higher ids. */
@@ -237,6 +307,7 @@ qlog_late_writes_init(void)
 	qlog_has_late_writers = qlog_late_writes || qlog_citus_is_loaded();
 	if (!qlog_has_late_writers)
 		return;
+	qlog_two_phase_init();
 	RegisterXactCallback(late_on_xact, NULL);
 	RegisterSubXactCallback(late_on_subxact, NULL);
 	previous_run = ExecutorRun_hook;

@@ -526,6 +526,7 @@ xact_pre_commit(void)
 						 errhint("Do not repeat that work: it committed with the acknowledgement.")));
 		}
 	}
+	qlog_late_writes_pre_commit();
 	qlog_claims_pre_commit();
 	if (qlog_stage.nops == 0 && qlog_stage.nfinishes == 0)
 	{

@@ -6,6 +6,7 @@ use warnings;
 
 use IPC::Run ();
 use PostgreSQL::Test::Utils;
+use QlogCitusMock;
 use QlogNode;
 use QlogPlatform;
 use Test::More;
@@ -239,5 +240,29 @@ is($node->sql(q{select ready from qlog_stat_queues where queue = 'spilled'}), 20
 
 my (undef, undef, $error) = $node->psql('postgres', q{begin; select queue_push('mail', '1'); prepare transaction 'x'});
 like($error, qr/cannot PREPARE.*HINT:  For two-phase commit, put pushes into an outbox/s, 'the error at PREPARE TRANSACTION has a hint');
+
+# On Citus, qlog asks for two phases by a DELETE. A trigger counts these.
+$node->append_conf('postgresql.conf', QlogCitusMock::setting());
+$node->restart;
+QlogCitusMock::install($node);
+$node->sql(q{select qlog_citus_two_phase(); create sequence requests; select nextval('requests');
+	create function count_request() returns trigger language plpgsql as $$ begin perform nextval('public.requests'); return null; end $$;
+	create trigger counts before delete on _qlog_citus.two_phase execute function count_request();
+	create role app; grant all on remote, delivered to app; select queue_grant('mail', 'app', 'push')});
+is($node->sql(q{select status from qlog_check_setup() where name = 'preload_order'}), 'ok', 'Citus may come before qlog');
+my $push = q{select queue_push('mail', '1')};
+foreach my $case (
+	[ 1, "set role app; insert into remote values (1); $push" ],
+	[ 1, "$guard $ack; insert into remote values (1)" ],
+	[ 0, "insert into local values (1); select from remote; $push" ],
+	[ 0, 'insert into remote values (1); select count(*) from qlog_queues' ])
+{
+	my ($requests, $script) = @$case;
+
+	begin_case();
+	my $before = $node->sql('select last_value from requests');
+	$node->sql("begin; $script; commit");
+	is($node->sql("select last_value - $before from requests"), $requests, "requests for two phases: $script");
+}
 
 done_testing();

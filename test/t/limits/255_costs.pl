@@ -156,6 +156,7 @@ my @cases = (
 	[ q{select count(*) from qlog_repair('q')}, grows => 'contents' ],
 	[ q{select qlog_state_digest('q')}, grows => 'contents' ],
 	[q{select qlog_checkpoint(), qlog_stat_reset(), qlog_version()}],
+	[q{select qlog_citus_two_phase(false)}],
 
 	(map { ["select count(*) from $_"] } qw(qlog_stat_server qlog_stat_follower qlog_stat_replication qlog_stat_log qlog_stat_memory
 		qlog_stat_workers qlog_stat_progress_reclaim qlog_stat_progress_verify qlog_stat_log_history qlog_stat_traces qlog_handlers qlog_devices)),

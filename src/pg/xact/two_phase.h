@@ -1,0 +1,41 @@
+/*
+ * two_phase.h
+ *		Making Citus commit a single worker in two phases (doc/protocol.md, C24).
+ *
+ * If a transaction has written on one worker only, Citus commits that worker before the coordinator's commit record,
+ * which decides the queue work. But it prepares the worker if the transaction has also written a Citus table of the
+ * coordinator. So qlog_citus_two_phase() creates such a table, which stays empty, and qlog runs a DELETE on it.
+ *
+ * The table is no member of the extension, because Citus would then expect to find it on each new worker. It has a schema of
+ * its own instead. Both count only if they belong to a superuser, so no other role can change what their names denote.
+ */
+#ifndef QLOG_XACT_TWO_PHASE_H
+#define QLOG_XACT_TWO_PHASE_H
+
+#include "postgres.h"
+
+#include "nodes/pg_list.h"
+
+#define QLOG_TWO_PHASE_SCHEMA "_qlog_citus"
+#define QLOG_TWO_PHASE_NAME "two_phase"
+#define QLOG_TWO_PHASE_TABLE QLOG_TWO_PHASE_SCHEMA "." QLOG_TWO_PHASE_NAME
+
+/* Called by _PG_init while preloading. */
+extern void qlog_two_phase_init(void);
+
+/* Return the OIDs of the table and of its shard, as far as this node has them. */
+extern List *qlog_two_phase_relations(void);
+
+/*
+ * Is this the coordinator, and has qlog_citus_two_phase() been called? During a rollback and between transactions, this
+ * reads no catalog and repeats its last answer.
+ */
+extern bool qlog_two_phase_is_on(void);
+
+/*
+ * The transaction writes on other nodes. If it has queue work too, and two phases are on, let its commit record decide the
+ * rows on those nodes. This runs SQL.
+ */
+extern void qlog_two_phase_request(void);
+
+#endif							/* QLOG_XACT_TWO_PHASE_H */
