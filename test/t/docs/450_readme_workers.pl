@@ -56,7 +56,7 @@ foreach my $language (sort keys %programs)
 	$workers{$language} = IPC::Run::start($programs{$language}, '<', '/dev/null', '&>', "$dir/$language.log");
 }
 
-# Threads print side by side, so a mail need not begin a line.
+# Threads print side by side, so neither a mail nor a failure need begin a line.
 foreach my $language (sort keys %programs)
 {
 	my $messages = q{select state, payload->>'to', last_error ~ 'bad address' from qlog.qlog_messages where headers is null order by state};
@@ -65,7 +65,7 @@ foreach my $language (sort keys %programs)
 	$node->wait_until(sub { $node->safe_psql($language, $messages) eq $expected }, 'the dead letter and the delayed message');
 	$node->wait_until(sub { slurp_file("$dir/$language.log") =~ /mail to boss/m }, 'the periodic job');
 	is($node->safe_psql($language, 'select attempts from qlog.qlog_dead_letters'), 4, "$language: the bad address had three retries");
-	is(join(' ', slurp_file("$dir/$language.log") =~ /^message \S+ failed: queue "mail", attempt (\d+)/mg), '1 2 3 4', "$language: each failure names its attempt");
+	is(join(' ', slurp_file("$dir/$language.log") =~ /message \S+ failed: queue "mail", attempt (\d+)/mg), '1 2 3 4', "$language: each failure names its attempt");
 
 	# The worker still runs when the reader corrects the dead letter.
 	$node->safe_psql($language, q{
