@@ -112,7 +112,7 @@ core_lib := $(B)/libqlogcore.a
 test_lib := $(B)/libqlogtest.a
 sim_lib := $(B)/libqlogsim.a
 OBJS = $(call objects,$(pg_src))
-SCRIPTS_built = src/bin/qlog_dump build/qlog_report build/qlog_load
+SCRIPTS_built = src/bin/qlog_dump build/qlog_report build/qlog_load build/qlog_move
 EXTRA_CLEAN = build
 
 # ---------------------------------------------------------------------------------------------
@@ -176,11 +176,12 @@ install: install-man
 uninstall: uninstall-rest
 install-man:
 	$(MKDIR_P) '$(DESTDIR)$(MANDIR)/man1'
-	$(INSTALL_DATA) doc/man/qlog_dump.1 doc/man/qlog_report.1 doc/man/qlog_load.1 '$(DESTDIR)$(MANDIR)/man1/'
+	$(INSTALL_DATA) doc/man/qlog_dump.1 doc/man/qlog_report.1 doc/man/qlog_load.1 doc/man/qlog_move.1 '$(DESTDIR)$(MANDIR)/man1/'
 uninstall-rest:
 	rm -f '$(DESTDIR)$(MANDIR)/man1/qlog_dump.1' '$(DESTDIR)$(bindir)/qlog_dump'
 	rm -f '$(DESTDIR)$(MANDIR)/man1/qlog_report.1' '$(DESTDIR)$(bindir)/qlog_report'
 	rm -f '$(DESTDIR)$(MANDIR)/man1/qlog_load.1' '$(DESTDIR)$(bindir)/qlog_load'
+	rm -f '$(DESTDIR)$(MANDIR)/man1/qlog_move.1' '$(DESTDIR)$(bindir)/qlog_move'
 .PHONY: install-man uninstall-rest
 
 # Earlier releases have installed a full script for each version. PostgreSQL would prefer those to the chain of updates,
@@ -328,6 +329,13 @@ build/qlog_report: $(wildcard src/report/*) qlog.control
 build/qlog_load: src/load/command.sh qlog.control
 	@mkdir -p $(@D)
 	sed 's/@version@/$(version)/' $< >$@
+	chmod +x $@
+
+# One script from the modules in src/move, each after those that it imports.
+move_modules = __init__ tools server state schemas replication unreplicated queues checks steps __main__
+build/qlog_move: $(move_modules:%=src/move/%.py) qlog.control
+	@mkdir -p $(@D)
+	sed '/^from \./d; s/@version@/$(version)/' $(filter %.py,$^) >$@
 	chmod +x $@
 
 # The console is built in a copy, which keeps node_modules out of src. Its test installs from the cache, without a network.

@@ -107,7 +107,7 @@ pg_locate() {
 pg_copy() {
   mkdir -p "$1$pg_bindir" || return
   cp -L "$pg_bindir"/* "$1$pg_bindir/" || return
-  rm -f "$1$pg_bindir/qlog_dump" "$1$pg_bindir/qlog_report" "$1$pg_bindir/qlog_load"
+  rm -f "$1$pg_bindir/qlog_dump" "$1$pg_bindir/qlog_report" "$1$pg_bindir/qlog_load" "$1$pg_bindir/qlog_move"
   pg_link "$1" || return
   pg_bindir=$1$pg_bindir
   pg_pkglibdir=$1$pg_pkglibdir
