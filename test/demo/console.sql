@@ -22,6 +22,10 @@ SELECT FROM queue_pop('exports', lease => '1 day');
 SELECT job_report(queue, message_id, '{"rows": 4200, "of": 9000}') FROM qlog_messages WHERE state = 'leased';
 SELECT queue_pause('exports', 'pop');
 
+CREATE FUNCTION total_sales() RETURNS numeric LANGUAGE sql RETURN (SELECT sum(amount) FROM invoice);
+SELECT handler_set('totals', 'total_sales', outcomes => '10 min');
+SELECT schedule_set('totals', 'sales', '10 seconds');
+
 CREATE FUNCTION one_of(VARIADIC choices text[]) RETURNS text LANGUAGE sql RETURN choices[1 + floor(random() ^ 2 * cardinality(choices))];
 CREATE FUNCTION customer() RETURNS text LANGUAGE sql RETURN one_of('acme', 'globex', 'initech', 'umbrella', 'hooli', 'wonka', 'tyrell');
 
