@@ -61,3 +61,21 @@ Returns whether the call has changed anything.
 Errors: 42501 (not a superuser), 55000 (not a coordinator), 42P06 (an ordinary role has
   the schema _qlog_citus), 25006, 57P03.';
 REVOKE ALL ON FUNCTION qlog_citus_two_phase(boolean) FROM PUBLIC;
+
+
+---- The comments of the longer pushes, which are C functions
+
+COMMENT ON FUNCTION queue_push(qlog_queue, qlog_json, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text) IS
+'This longer form adds on_duplicate, and needs the privilege EXECUTE on queue_push_1_1 too.';
+COMMENT ON FUNCTION queue_push(qlog_queue, text, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text) IS
+'This longer form adds on_duplicate, and needs the privilege EXECUTE on queue_push_1_1 too.';
+COMMENT ON FUNCTION queue_push(qlog_queue, json, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text) IS
+'This longer form adds on_duplicate, and needs the privilege EXECUTE on queue_push_1_1 too.';
+COMMENT ON FUNCTION queue_push(qlog_queue, jsonb, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text) IS
+'This longer form adds on_duplicate, and needs the privilege EXECUTE on queue_push_1_1 too.';
+COMMENT ON FUNCTION queue_push(qlog_queue, bytea, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text) IS
+'This longer form adds on_duplicate, and needs the privilege EXECUTE on queue_push_1_1 too.';
+COMMENT ON FUNCTION queue_push_batch(qlog_queue, qlog_json[], qlog_key[], qlog_key[], qlog_json[], timestamptz, qlog_interval, qlog_interval, text) IS
+'This longer form adds on_duplicate, and needs the privilege EXECUTE on queue_push_batch_1_1 too.';
+COMMENT ON FUNCTION queue_push_batch_bytea(qlog_queue, bytea[], qlog_key[], qlog_key[], qlog_json[], timestamptz, qlog_interval, qlog_interval, text) IS
+'This longer form adds on_duplicate, and needs the privilege EXECUTE on queue_push_batch_bytea_1_1 too.';

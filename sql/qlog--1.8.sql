@@ -1676,35 +1676,35 @@ CREATE FUNCTION queue_push(queue_name qlog_queue, payload qlog_json, partition q
                            delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS uuid
 AS 'MODULE_PATHNAME', 'queue_push_text' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_push(qlog_queue, qlog_json, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text) IS
-'This longer form converts its arguments and calls queue_push_1_1, which needs the privilege EXECUTE too.';
+'This longer form adds on_duplicate, and needs the privilege EXECUTE on queue_push_1_1 too.';
 
 CREATE FUNCTION queue_push(queue_name qlog_queue, payload_text text, partition qlog_key DEFAULT NULL,
                            dedup_id qlog_key DEFAULT NULL, headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
                            delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS uuid
 AS 'MODULE_PATHNAME', 'queue_push_text' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_push(qlog_queue, text, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text) IS
-'This longer form converts its arguments and calls queue_push_1_1, which needs the privilege EXECUTE too.';
+'This longer form adds on_duplicate, and needs the privilege EXECUTE on queue_push_1_1 too.';
 
 CREATE FUNCTION queue_push(queue_name qlog_queue, payload_json json, partition qlog_key DEFAULT NULL,
                            dedup_id qlog_key DEFAULT NULL, headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
                            delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS uuid
 AS 'MODULE_PATHNAME', 'queue_push_json' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_push(qlog_queue, json, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text) IS
-'This longer form converts its arguments and calls queue_push_1_1, which needs the privilege EXECUTE too.';
+'This longer form adds on_duplicate, and needs the privilege EXECUTE on queue_push_1_1 too.';
 
 CREATE FUNCTION queue_push(queue_name qlog_queue, payload_jsonb jsonb, partition qlog_key DEFAULT NULL,
                            dedup_id qlog_key DEFAULT NULL, headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
                            delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS uuid
 AS 'MODULE_PATHNAME', 'queue_push_jsonb' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_push(qlog_queue, jsonb, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text) IS
-'This longer form converts its arguments and calls queue_push_1_1, which needs the privilege EXECUTE too.';
+'This longer form adds on_duplicate, and needs the privilege EXECUTE on queue_push_1_1 too.';
 
 CREATE FUNCTION queue_push(queue_name qlog_queue, payload_bytes bytea, partition qlog_key DEFAULT NULL,
                            dedup_id qlog_key DEFAULT NULL, headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
                            delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS uuid
 AS 'MODULE_PATHNAME', 'queue_push_bytea' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_push(qlog_queue, bytea, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text) IS
-'This longer form converts its arguments and calls queue_push_1_1, which needs the privilege EXECUTE too.';
+'This longer form adds on_duplicate, and needs the privilege EXECUTE on queue_push_1_1 too.';
 
 CREATE FUNCTION queue_push_batch(queue_name qlog_queue, payloads qlog_json[], partitions qlog_key[] DEFAULT NULL,
                                  dedup_ids qlog_key[] DEFAULT NULL, headers qlog_json[] DEFAULT NULL,
@@ -1712,7 +1712,7 @@ CREATE FUNCTION queue_push_batch(queue_name qlog_queue, payloads qlog_json[], pa
                                  on_duplicate text DEFAULT NULL) RETURNS SETOF uuid
 AS 'MODULE_PATHNAME', 'queue_push_batch_text' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
 COMMENT ON FUNCTION queue_push_batch(qlog_queue, qlog_json[], qlog_key[], qlog_key[], qlog_json[], timestamptz, qlog_interval, qlog_interval, text) IS
-'This longer form converts its arguments and calls queue_push_batch_1_1, which needs the privilege EXECUTE too.';
+'This longer form adds on_duplicate, and needs the privilege EXECUTE on queue_push_batch_1_1 too.';
 
 CREATE FUNCTION queue_push_batch_bytea(queue_name qlog_queue, payloads bytea[], partitions qlog_key[] DEFAULT NULL,
                                        dedup_ids qlog_key[] DEFAULT NULL, headers qlog_json[] DEFAULT NULL,
@@ -1720,7 +1720,7 @@ CREATE FUNCTION queue_push_batch_bytea(queue_name qlog_queue, payloads bytea[], 
                                        ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS SETOF uuid
 AS 'MODULE_PATHNAME', 'queue_push_batch_bytea' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
 COMMENT ON FUNCTION queue_push_batch_bytea(qlog_queue, bytea[], qlog_key[], qlog_key[], qlog_json[], timestamptz, qlog_interval, qlog_interval, text) IS
-'This longer form converts its arguments and calls queue_push_batch_bytea_1_1, which needs the privilege EXECUTE too.';
+'This longer form adds on_duplicate, and needs the privilege EXECUTE on queue_push_batch_bytea_1_1 too.';
 
 CREATE FUNCTION queue_push_batch_json(queue_name qlog_queue, payloads qlog_json, partition qlog_key DEFAULT NULL::text,
                                       headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL, delay qlog_interval DEFAULT NULL,

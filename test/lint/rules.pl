@@ -398,7 +398,7 @@ rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse
 			my @sentences = split /\n(?! )/, $text;
 
 			next if $text =~ m{\A(?:I/O|(?:Rows|The row) of the view \w+\.)\z};
-			next if $text =~ /\A(?:Internal: (?:an argument|marks the place)|(?:Overload:|This longer form) converts its arguments and calls) .*\z/;
+			next if $text =~ /\A(?:Internal: (?:an argument|marks the place)|This longer form adds on_duplicate,|(?:Overload:|This longer form) converts its arguments and calls) .*\z/;
 			push @found, "$place: not two to four sentences" if @sentences < 2 || @sentences > 4;
 			push @found, "$place: each sentence must begin a line and end with a period" if grep { /[.?]\s/ || !/\.\z/ } @sentences;
 			push @found, "$place: a sentence of more than 30 words" if grep { !/^Errors: / && split(' ') > 30 } @sentences;
