@@ -315,7 +315,7 @@ health_judge_commits(Health *health, const List *commits, uint64 queue)
 			qlog_health_add(health, SEVERITY_WARNING, "commit_waiting",
 							psprintf("The commit of pid %u has lasted %s, and hides %s.", commit->pid, health_duration(commit->age_us),
 									 qlog_health_count(commit->messages, "later message")),
-							"pg_stat_activity shows what the process waits for, such as a standby or a worker of Citus. Other partitions are not held up.");
+							"Look for a synchronous standby or a worker of Citus that does not answer. Other partitions are not held up.");
 	}
 }
 

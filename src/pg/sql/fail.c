@@ -45,7 +45,7 @@ fail_classify(int sqlstate, const char *message)
 		return QLOG_FAULT_HELD;
 	if (sqlstate == QLOG_ERRCODE_REJECT)
 		return QLOG_FAULT_REJECT;
-	return qlog_blame_is_conflict(sqlstate) ? QLOG_FAULT_CONFLICT : QLOG_FAULT_ERROR;
+	return qlog_blame_is_conflict(sqlstate) || qlog_blame_names_lost_node(sqlstate, message) ? QLOG_FAULT_CONFLICT : QLOG_FAULT_ERROR;
 }
 
 QlogFault

@@ -9,6 +9,7 @@
 #include "storage/ipc.h"
 #include "utils/memutils.h"
 
+#include "pg/xact/stage.h"
 #include "pg/xact/two_phase.h"
 
 #include "core/format/effect.h"
@@ -64,7 +65,10 @@ blame_note_error(void *arg)
 void
 qlog_blame_watch(void)
 {
-	static ErrorContextCallback watcher = {.callback = blame_note_error};
+	static ErrorContextCallback watcher =
+		{
+		.callback = blame_note_error
+		};
 	ErrorContextCallback *bottom = error_context_stack;
 
 	noted_sqlstate = 0;
@@ -153,6 +157,23 @@ qlog_blame_is_conflict(int sqlstate)
 	return blame_sqlstate_matches(sqlstate, conflicts) || (blame_sqlstate_matches(sqlstate, lost_node) && qlog_two_phase_is_on());
 }
 
+/* The first text is that of Citus. The others come from libpq, and are missed if the server translates them. */
+bool
+qlog_blame_names_lost_node(int sqlstate, const char *message)
+{
+	static const char *const texts[] = {"failure on connection marked as essential", "server closed the connection unexpectedly",
+	"could not receive data from server", "SSL connection has been closed unexpectedly", "SSL SYSCALL error"};
+
+	if (sqlstate != ERRCODE_INTERNAL_ERROR || message == NULL)
+		return false;
+	for (size_t i = 0; i < lengthof(texts); i++)
+	{
+		if (strstr(message, texts[i]) != NULL)
+			return qlog_two_phase_is_on();
+	}
+	return false;
+}
+
 uint8
 qlog_blame(void)
 {
@@ -171,6 +192,13 @@ qlog_blame(void)
 	code = blame_current_sqlstate();
 	if (code == 0 && (IsSubTransaction() || noted_at_top))
 		code = noted_sqlstate;
+
+	/*
+	 * The stage is closed while Citus prepares the workers. A connection that breaks then is
+	 * reported as XX000.
+	 */
+	if (code == ERRCODE_INTERNAL_ERROR && qlog_stage.closed && qlog_two_phase_is_on())
+		return QC_RELEASE_CONFLICT;
 	return qlog_blame_is_conflict(code) ? QC_RELEASE_CONFLICT :
 		blame_sqlstate_matches(code, breaks) ? QC_RELEASE_BROKEN : QC_RELEASE_ABORT;
 }

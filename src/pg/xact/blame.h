@@ -28,6 +28,9 @@ extern void qlog_blame_spare(bool spare);
 /* Is this a clash with another transaction, a lack of resources, an unavailable lock, a late answer or a lost node of Citus? */
 extern bool qlog_blame_is_conflict(int sqlstate);
 
+/* Is this one of the errors for a lost node that Citus raises as XX000, and are two phases on? The message may be NULL. */
+extern bool qlog_blame_names_lost_node(int sqlstate, const char *message);
+
 /* QC_RELEASE_* for leases of the (sub)transaction that is being rolled back.	 Never raises. */
 extern uint8 qlog_blame(void);
 

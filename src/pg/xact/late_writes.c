@@ -167,12 +167,12 @@ late_may_send_writes(const PlannedStmt *plan)
 
 /* The statement that asks for two phases is not the client's. */
 static void
-late_request_two_phases(void)
+late_request_two_phases(QlogTwoPhaseMoment moment)
 {
 	depth++;
 	PG_TRY();
 	{
-		qlog_two_phase_request();
+		qlog_two_phase_request(moment);
 	}
 	PG_FINALLY();
 	{
@@ -185,7 +185,7 @@ void
 qlog_late_writes_pre_commit(void)
 {
 	if (has_sent_writes)
-		late_request_two_phases();
+		late_request_two_phases(QLOG_TWO_PHASE_AT_COMMIT);
 }
 
 /* Has Citus sent the statement that begins? AFTER triggers and the checks of foreign keys run when `depth` is 0 again. */
@@ -222,7 +222,7 @@ late_before_run(const PlannedStmt *plan)
 	 * queue work already, such as a push among the values of an INSERT.
 	 */
 	if (depth == 0 && !IsTransactionBlock())
-		late_request_two_phases();
+		late_request_two_phases(QLOG_TWO_PHASE_BEFORE_WRITE);
 }
 
 /* The ExecutorRun_hook. */

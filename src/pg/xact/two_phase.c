@@ -157,21 +157,29 @@ two_phase_lock_table(void)
 
 /* Run the DELETE. It finds no row, so it waits for nobody and writes no WAL. */
 static void
-two_phase_delete(void)
+two_phase_delete(QlogTwoPhaseMoment moment)
 {
-	static SPIPlanPtr kept;
+	/*
+	 * After a write in a DO block, Citus sends a BEGIN before each further statement of the
+	 * transaction.
+	 */
+	static const char *const statements[] = {
+		[QLOG_TWO_PHASE_AT_COMMIT] = "DELETE FROM " QLOG_TWO_PHASE_TABLE,
+		[QLOG_TWO_PHASE_BEFORE_WRITE] = "DO 'BEGIN DELETE FROM " QLOG_TWO_PHASE_TABLE "; END'"
+	};
+	static SPIPlanPtr kept[lengthof(statements)];
 
 	(void) SPI_connect();
 	PushActiveSnapshot(GetTransactionSnapshot());
-	if (kept == NULL)
+	if (kept[moment] == NULL)
 	{
-		SPIPlanPtr	plan = SPI_prepare("DELETE FROM " QLOG_TWO_PHASE_TABLE, 0, NULL);
+		SPIPlanPtr	plan = SPI_prepare(statements[moment], 0, NULL);
 
 		if (plan == NULL || SPI_keepplan(plan) != 0)
 			elog(ERROR, "could not prepare the write to %s", QLOG_TWO_PHASE_TABLE);
-		kept = plan;
+		kept[moment] = plan;
 	}
-	if (SPI_execute_plan(kept, NULL, NULL, /* read_only */ false, 0) != SPI_OK_DELETE)
+	if (SPI_execute_plan(kept[moment], NULL, NULL, /* read_only */ false, 0) < 0)
 		elog(ERROR, "could not write to %s", QLOG_TWO_PHASE_TABLE);
 	PopActiveSnapshot();
 	(void) SPI_finish();
@@ -179,7 +187,7 @@ two_phase_delete(void)
 
 /* Write the table as its owner, whatever the session's settings are. After an error, the rollback restores them. */
 static void
-two_phase_write(Oid table)
+two_phase_write(Oid table, QlogTwoPhaseMoment moment)
 {
 	QlogActing	caller = qlog_act_as(two_phase_owner(table));
 	int			nest_level = NewGUCNestLevel();
@@ -190,14 +198,14 @@ two_phase_write(Oid table)
 
 	/* A transaction may make itself read-only after its writes. */
 	XactReadOnly = false;
-	two_phase_delete();
+	two_phase_delete(moment);
 	XactReadOnly = was_read_only;
 	AtEOXact_GUC(false, nest_level);
 	qlog_stop_acting(caller);
 }
 
 void
-qlog_two_phase_request(void)
+qlog_two_phase_request(QlogTwoPhaseMoment moment)
 {
 	/* A step or an event of a long job may be only a row of qlog_jobs. */
 	bool		has_queue_work = qlog_stage.nops > 0 || qlog_stage.ndone > 0 || qlog_stage.nfinishes > 0 || qlog_upkeep_uses_jobs;
@@ -205,9 +213,12 @@ qlog_two_phase_request(void)
 
 	if (!OidIsValid(table))
 		return;
-	two_phase_write(table);
+	two_phase_write(table, moment);
 
-	/* Citus commits the workers right after the commit record, so a crash must not take that record back. */
+	/*
+	 * Citus commits the workers right after the commit record, so a crash must not take that
+	 * record back.
+	 */
 	if (synchronous_commit == SYNCHRONOUS_COMMIT_OFF)
 		(void) set_config_option("synchronous_commit", "local", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
 }

@@ -20,6 +20,13 @@
 #define QLOG_TWO_PHASE_NAME "two_phase"
 #define QLOG_TWO_PHASE_TABLE QLOG_TWO_PHASE_SCHEMA "." QLOG_TWO_PHASE_NAME
 
+/* When two phases are requested. */
+typedef enum QlogTwoPhaseMoment
+{
+	QLOG_TWO_PHASE_AT_COMMIT,
+	QLOG_TWO_PHASE_BEFORE_WRITE /* which the worker would otherwise commit at once */
+} QlogTwoPhaseMoment;
+
 /* Called by _PG_init while preloading. */
 extern void qlog_two_phase_init(void);
 
@@ -36,6 +43,6 @@ extern bool qlog_two_phase_is_on(void);
  * The transaction writes on other nodes. If it has queue work too, and two phases are on, let its commit record decide the
  * rows on those nodes. This runs SQL.
  */
-extern void qlog_two_phase_request(void);
+extern void qlog_two_phase_request(QlogTwoPhaseMoment moment);
 
 #endif							/* QLOG_XACT_TWO_PHASE_H */

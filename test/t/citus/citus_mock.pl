@@ -19,9 +19,9 @@ sub messages { return $node->sql("select count(*) from qlog_messages where queue
 # The attempt that a job has after queue_fail with this SQLSTATE.
 sub attempt_after
 {
-	my ($sqlstate) = @_;
+	my ($sqlstate, $reason) = (@_, 'some error');
 
-	$node->sql("select queue_push('jobs', '1'); select queue_fail(lease_id, null, '$sqlstate') from queue_pop('jobs')");
+	$node->sql("select queue_push('jobs', '1'); select queue_fail(lease_id, null, '$sqlstate', '$reason') from queue_pop('jobs')");
 	my $attempt;
 	$node->wait_until(sub { $attempt = $node->sql(q{select attempt from queue_pop('jobs', auto_ack => true)}) }, 'the retry');
 	return $attempt;
@@ -46,7 +46,8 @@ subtest 'the step of the setup' => sub {
 	is(check(), 'warning', 'nor does the table of a dump, which has no shard');
 	is($node->sql('select qlog_citus_two_phase(); select qlog_citus_two_phase(null)'), "t\nf", 'the function replaces it, once');
 	is(check(), 'ok', 'the check passes');
-	is(join(' ', map { attempt_after($_) } qw(08006 57P01 57014 08P01)), '1 1 2 2', 'only a lost node has become a conflict');
+	is(join(' ', map { attempt_after($_) } qw(08006 57P01 57014 08P01 XX000)), '1 1 2 2 2', 'only a lost node has become a conflict');
+	is(attempt_after('XX000', 'server closed the connection unexpectedly'), 1, '... also if only its text tells');
 
 	$node->sql('grant all on schema _qlog_citus to app; grant all on all tables in schema _qlog_citus to app');
 	foreach my $table (map { "_qlog_citus.$_" } qw(two_phase two_phase_1))
