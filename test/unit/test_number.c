@@ -110,6 +110,22 @@ test_retries_by_position(void)
 	machine_end(&m);
 }
 
+/* With a retry limit, the messages of a failed batch come alone, and the batch does not take their last attempt. */
+static void
+test_failed_batch(void)
+{
+	for (int64_t limit = 0; limit <= 1; limit++)
+	{
+		begin(limit);
+		machine_push(&m, 1, DEFAULT, 3);
+		CHECK_U64(machine_pop(&m, 1, DEFAULT, 1, 3, true), 3);
+		release(1, QC_RELEASE_EXPIRED, 3);
+		for (uint64_t lease = 2; lease <= 4; lease++)
+			CHECK_U64(machine_pop(&m, 1, DEFAULT, lease, 3, true), 1);
+		machine_end(&m);
+	}
+}
+
 /* A rollback counts only if there is a limit to enforce. */
 static void
 test_rollback(void)
@@ -160,6 +176,7 @@ main(void)
 	UNIT_RUN(test_ids);
 	UNIT_RUN(test_counter);
 	UNIT_RUN(test_retries_by_position);
+	UNIT_RUN(test_failed_batch);
 	UNIT_RUN(test_rollback);
 	UNIT_RUN(test_in_order);
 	return unit_end();

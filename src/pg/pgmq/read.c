@@ -8,6 +8,9 @@
  *
  * A conditional read first searches (search.h), and then takes just the messages that it has found (reach.h).
  * So does a grouped read if a delay has put a group out of order (displaced.h).
+ *
+ * With a retry limit, a bad message must not use up the reads of others. So a *suspect* is returned without them: a
+ * message whose batch has failed, or that comes again for the last time.
  */
 #include "postgres.h"
 
@@ -34,6 +37,7 @@
 #include "pg/pgmq/picks.h"
 #include "pg/pgmq/reach.h"
 #include "pg/shared/gate.h"
+#include "pg/shared/shmem.h"
 #include "pg/shared/wait.h"
 #include "pg/sql/pop_read.h"
 
@@ -74,6 +78,8 @@ typedef struct Taken
 {
 	Fate		fate;
 	bool		plain;			/* as in QlogRowRef */
+	bool		is_last_read;	/* that the retry limit allows, and not the first */
+	bool		from_failed_batch;
 	uint8		id[QC_ID_SIZE];
 	uint64		lease;
 	QlogLocation loc;
@@ -93,6 +99,7 @@ typedef struct Read
 	PgmqCondition *condition;	/* or NULL */
 	uint32		wanted;
 	uint32		found;
+	bool		has_suspect;	/* so it takes no more */
 	Pop			pop;
 	Taken	   *taken;
 	uint32		ntaken;
@@ -128,6 +135,7 @@ read_note(void *context, const QlogLocation *loc, const QcMessage *message, int6
 	memcpy(taken->id, message->id, QC_ID_SIZE);
 	taken->lease = read->pop.lease;
 	taken->loc = *loc;
+	taken->is_last_read = taken->from_failed_batch = false;
 	taken->round = 0;
 	taken->number = taken->rank = qc_id_number(message->id);
 	if (taken->fate == FATE_SKIPPED)
@@ -151,12 +159,52 @@ read_reserve(Read *read, uint32 more)
 	read->taken = read->taken == NULL ? palloc(read->room * sizeof(Taken)) : repalloc_huge(read->taken, read->room * sizeof(Taken));
 }
 
+static bool
+read_is_suspect(const Taken *taken)
+{
+	return taken->fate != FATE_SKIPPED && (taken->from_failed_batch || taken->is_last_read);
+}
+
+static bool
+read_wants_more(const Read *read)
+{
+	/* A suspect may have been handed back, to keep the order of its group. */
+	return read->found < read->wanted && (!read->has_suspect || read->found == 0);
+}
+
+/* Mark the suspects among the messages of the last pop, which begin at `from`. Takes the state lock, shared. */
+static void
+read_mark_suspects(Read *read, uint32 from)
+{
+	int64		limit = read->queue.queue.options.value[QC_OPT_RETRY_LIMIT];
+	const QcLease *lease;
+	bool		from_failed_batch;
+
+	if (limit < 0)
+		return;
+
+	/* A pop does not mix the parts of a failed batch with other messages. */
+	qlog_lock_state_shared();
+	lease = qc_lease_by_id(qlog_state, read->pop.lease);
+	from_failed_batch = lease != NULL && lease->flights.head != 0 && QC_AT(qlog_state, QcFlight, lease->flights.head)->alone != 0;
+	qlog_unlock_state();
+
+	/* The core sees no batch in a read of several leases, or in one whose leases set_vt has ended. */
+	for (Taken *taken = read->taken + from; taken < read->taken + read->ntaken; taken++)
+	{
+		taken->from_failed_batch = from_failed_batch;
+		taken->is_last_read = taken->loc.attempt > Max(limit, 1);
+		read->has_suspect |= read_is_suspect(taken);
+	}
+}
+
 /* Pop up to `batch` messages, from one partition if it is named, and then perhaps only from `batch` positions. Returns false if there are none. */
 static bool
 read_pop(Read *read, const PopName *partition, const uint64_t *positions, uint32 batch, uint32 per_partition)
 {
 	Pop		   *pop = &read->pop;
 	uint32		found_before = read->found;
+	uint32		taken_before = read->ntaken;
 	uint32		npositions = batch;
 
 	batch = Min(batch, (uint32) Min(BATCH_MAX, qlog_max_leases_per_cursor));
@@ -174,6 +222,7 @@ read_pop(Read *read, const PopName *partition, const uint64_t *positions, uint32
 		return false;
 	read_reserve(read, pop->nlocs);
 	qlog_pop_read(pop, read_note, read);
+	read_mark_suspects(read, taken_before);
 	qlog_pop_refund(pop, pop->nlocs - (read->found - found_before));
 	if (pop->nlocs == 0)
 		qlog_ttl_sweep(pop->queue, pop->group_id, pop->group, partition != NULL ? pop->runs[0].partition : 0);
@@ -232,7 +281,7 @@ read_take_matching(Read *read)
 	PgmqFound  *found;
 	uint32		count;
 
-	while (read->found < read->wanted && (count = qlog_pgmq_search_next(search, read->wanted - read->found, &found)) > 0)
+	while (read_wants_more(read) && (count = qlog_pgmq_search_next(search, read->wanted - read->found, &found)) > 0)
 	{
 		qsort(found, count, sizeof(PgmqFound), read_compare_places);
 		for (uint32 at = 0, n; at < count; at += n)
@@ -350,7 +399,7 @@ read_next(Read *read, const PgmqPick *pick, uint32 batch, uint32 per_partition)
 static void
 read_take(Read *read)
 {
-	for (uint32 empty = 0; read->found < read->wanted;)
+	for (uint32 empty = 0; read_wants_more(read);)
 	{
 		uint32		missing = read->wanted - read->found;
 		uint32		batch = read->ntaken - read->found >= SKIPPED_EXACTLY && read->order == PGMQ_BY_ID ? Max(missing, SKIPPING_BATCH) : missing;
@@ -367,6 +416,30 @@ read_take(Read *read)
 		if (!took && !read_next(read, NULL, batch, share) && ++empty >= plan.tries)
 			return;
 	}
+}
+
+/*
+ * If the lowest number is a suspect's, keep only that one, or its part of a batch that comes in halves. Otherwise keep
+ * the messages before the first suspect. Either way, no message overtakes another.
+ */
+static void
+read_isolate_suspect(Read *read)
+{
+	const Taken *end = read->taken + read->ntaken;
+	const Taken *first = NULL;
+	uint64		cut = PG_UINT64_MAX;
+
+	for (const Taken *taken = read->taken; taken < end; taken++)
+		if (taken->fate != FATE_SKIPPED && (first == NULL || taken->number < first->number))
+			first = taken;
+	for (const Taken *taken = read->taken; first != NULL && taken < end; taken++)
+	{
+		bool		is_same_part = first->from_failed_batch && taken->lease == first->lease && !first->is_last_read && !taken->is_last_read;
+
+		if (taken->fate != FATE_SKIPPED && taken->number > first->number && !is_same_part && (read_is_suspect(first) || read_is_suspect(taken)))
+			cut = Min(cut, taken->number);
+	}
+	read_skip_from(read, 0, read->ntaken, cut);
 }
 
 /* Hand back the skipped ones among the n messages of one lease. They do not count as read. */
@@ -508,6 +581,8 @@ read_once(FunctionCallInfo fcinfo, Read read)
 		read_take_matching(&read);
 	else
 		read_take(&read);
+	if (read.has_suspect)
+		read_isolate_suspect(&read);
 	read_settle(&read);
 	read_sort(&read);
 	for (Taken *taken = read.taken; taken < read.taken + read.ntaken; taken++)

@@ -15,7 +15,7 @@ sub dead { return $node->poll_sql("select dead = $_[1] from qlog_stat_queues whe
 # ---- A retry limit counts reads, however they end
 
 $node->sql(q{select pgmq.create('r'); select queue_set('r', 'retry_limit', '1'); select pgmq.send_batch('r', '{1, 2}')});
-is(ids("pgmq.read('r', 0, 9)") . ' ' . ids("pgmq.read('r', 3600, 9)"), '1/1 2/1 1/2 2/2', 'a limit of one retry allows two reads');
+is(join(', ', map { ids("pgmq.read('r', $_, 9)") } 0, 3600, 3600), '1/1 2/1, 1/2, 2/2', 'a limit of one retry allows two reads');
 $node->sql(q{select pgmq.set_vt('r', 1, 7200), pgmq.set_vt('r', 2, 0)});
 dead('r', 1);
 is(ids('pgmq.q_r'), '1/2', 'a message that is given back becomes a dead letter, and one that gets more time stays');

@@ -68,7 +68,12 @@ foreach my $case ([ plain => "\\i $original" ], [ extension => q{create extensio
 		"0\n42|10", "$database: and goes on without qlog");
 }
 
+$node->sql('alter role app login');
 page_database($node, 'page');
 page_sql_ok($node, 'page', 'doc/howto/pgmq.md', 'app');
+my $as_app = sub { ($node->psql('page', "set role app; $_[0]", extra_params => [qw(-v VERBOSITY=sqlstate)]))[2] =~ /ERROR: +(\w+)/ ? $1 : 'works' };
+is($as_app->('create index if not exists by_id on pgmq.q_items (msg_id)'), '42809', 'as the page says, a queue takes no index');
+is($as_app->('alter table pgmq.q_items enable row level security'), '42809', 'and no row security');
+is($as_app->(q{select pgmq.create('items'); create index on pgmq.a_items (read_ct)}), 'works', 'but it can be declared again, and its archive takes an index');
 $node->stop;
 done_testing();
