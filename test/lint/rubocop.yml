@@ -1,4 +1,4 @@
-# RuboCop's defaults, for the example worker. That is one class in one file, so that a team can copy it.
+# RuboCop's defaults, for the example workers. Each is one file, so that a team can copy it.
 AllCops:
   TargetRubyVersion: 3.0
   NewCops: disable
@@ -6,3 +6,9 @@ AllCops:
 
 Layout/LineLength:
   Max: 100
+
+Metrics/ClassLength:
+  Max: 120
+
+Metrics/AbcSize:
+  Max: 20

@@ -109,15 +109,15 @@ sub follow_page
 {
 	my ($language) = @_;
 	my ($page, $files, $folder) = ("doc/howto/$language.md", $languages{$language}, "$home/shop-$language");
-	my ($setup, $run_push, $run_worker) = page_blocks($page, 'sh');
-	my ($create, $is_paid, $push_bad, $redrive) = page_blocks($page, 'sql');
+	my ($setup, $run_push, $run_worker) = (page_blocks($page, 'sh'))[ -3 .. -1 ];    # The page for Ruby begins with Active Job.
+	my ($create, $is_paid, $push_bad, $redrive) = (page_blocks($page, 'sql'))[ -4 .. -1 ];
 	my @programs = map { $_->{code} } page_blocks($page, $language);
 	my ($handle) = grep { /\bhandle\(/ } @programs;
 
 	page_database($node, $language);
 	set_up($setup);
 	sql_ok($create);
-	save("$folder/$files->{push}", $programs[0]);
+	save("$folder/$files->{push}", (grep { /queue_push/ } @programs)[0]);
 	prints_ok($run_push->{code}, $run_push->{output}, 'the program pushes');
 
 	my $code = slurp_file("$folder/$files->{worker}");
@@ -230,6 +230,7 @@ foreach my $language (sort keys %languages)
 
 		follow_page($language);
 		try_spring() if $language eq 'java';
+		prints_ok('PGOPTIONS=--search_path=public php push.php', "pushed purchase 2\n", "the push works with Laravel's search path") if $language eq 'php';
 		try_rails() if $language eq 'ruby';
 	};
 }

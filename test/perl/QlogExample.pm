@@ -11,6 +11,8 @@
 #   code    fails with a code that is no SQLSTATE
 #   expire  meets a timeout of its own in a statement
 #   tenant  leaves a search path without the schema of qlog
+#   idle    in Go and Ruby, leaves its transaction idle until the server ends the session
+#   partly  in Ruby, writes further rows in blocks that it rolls back
 #   nested  in Ruby, survives one deadlock in a nested transaction; in PHP, fails after a savepoint named "job"
 #
 # A trigger logs each run of a job, keeps the job in its statement while the table "held" lists it, and raises planned conflicts.
@@ -60,6 +62,11 @@ func handle(ctx context.Context, tx *sql.Tx, j job) error {
 	switch payload := string(j.payload); {
 	case strings.Contains(payload, "crash"):
 		os.Exit(9)
+	case strings.Contains(payload, "idle"):
+		for nap := time.Second / 2; err == nil; nap *= 2 {
+			time.Sleep(nap)
+			_, err = tx.Exec("SELECT 1")
+		}
 	case strings.Contains(payload, "commit"):
 		return tx.Commit()
 	case strings.Contains(payload, "undo"):
@@ -90,9 +97,24 @@ rescue ActiveRecord::Deadlocked
   nil
 end
 
+class Payment < ActiveRecord::Base
+  self.table_name = 'payment'
+  before_save { Payment.create!(id: 102, amount: 1) && throw(:abort) if id == 101 }
+  after_commit { warn "committed #{id} at depth #{Payment.connection.open_transactions}" }
+end
+
+# As outside a job, the rollback of a block that has joined another undoes nothing. So only 103 stays.
+def roll_back_partly
+  Payment.transaction { Payment.create!(id: 100, amount: 1) && raise(ActiveRecord::Rollback) }
+  Payment.create(id: 101, amount: 1)
+  Payment.transaction { Payment.transaction { Payment.create!(id: 103, amount: 1) && raise(ActiveRecord::Rollback) } }
+end
+
 def handle(job)
+  roll_back_partly if job.payload.include?('partly')
   survive_deadlock if job.payload.include?('nested') && !@has_met_deadlock
   insert(job)
+  1.step { |n| sleep(n / 2.0) && query('SELECT 1') } if job.payload.include?('idle')
   exit!(9) if job.payload.include?('crash')
   query('COMMIT') if job.payload.include?('commit')
   ActiveRecord::Base.connection.rollback_db_transaction if job.payload.include?('undo')
@@ -166,7 +188,7 @@ sub _build
 		system_or_bail('go', 'build', '-o', "$dir/worker", $path);
 		return ["$dir/worker"];
 	}
-	return [ $language, $path ];
+	return [ $language eq 'ruby' && $ENV{QLOG_RUBY} || $language, $path ];
 }
 
 # The database is installed as the README says, and belongs to the ordinary role "app".

@@ -37,6 +37,7 @@ type job struct {
 	id      string
 	payload []byte
 	schema  string // This is the schema of qlog, in case the handler changes the search path.
+	server  string // This is the time at which the server started.
 }
 
 // handle does the work, which commits together with the ack. It must not commit or roll back.
@@ -74,6 +75,20 @@ func transact(ctx context.Context, db *sql.Conn, j job) (err error) {
 	return tx.Commit()
 }
 
+// lostConnection decides whose fault that is, since lib/pq hides the server's reason. It is the
+// job's only if the job has outlasted a time limit of the server, and the server has not restarted.
+func lostConnection(j job, elapsed time.Duration, err error) error {
+	const outlasted = `SELECT name
+		FROM unnest(ARRAY['idle_in_transaction_session_timeout', 'transaction_timeout']) AS name
+		WHERE current_setting(name, true)::interval BETWEEN '1 ms' AND $1 * interval '1 s'
+		AND pg_postmaster_start_time() = $2`
+	var limit string
+	if insist(outlasted, []any{elapsed.Seconds(), j.server}, &limit) {
+		return &pq.Error{Code: "25P03", Message: "the job outlasted " + limit + ": " + err.Error()}
+	}
+	return &pq.Error{Code: interrupted, Message: err.Error()}
+}
+
 // run has the job in another goroutine, so that this one can renew its lease, or give it up.
 func run(j job) error {
 	db, err := pool.Conn(giveUp)
@@ -83,16 +98,15 @@ func run(j job) error {
 	defer db.Close()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel() // This ends the transaction, even if the handler ignores its context.
-	done, deadline := make(chan error, 1), time.After(jobTimeout)
+	done, began, deadline := make(chan error, 1), time.Now(), time.After(jobTimeout)
 	go func() { done <- transact(ctx, db, j) }()
 	for gone := false; !gone; {
 		select {
 		case err := <-done:
-			// A lost connection is not the job's fault, but lib/pq also closes it after the job's
-			// own timeout or ROLLBACK.
+			// lib/pq also closes the connection after the job's own timeout or ROLLBACK.
 			own := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, sql.ErrNoRows)
 			if err != nil && !own && sqlstate(err) != "57014" && db.PingContext(ctx) != nil {
-				return &pq.Error{Code: interrupted, Message: err.Error()}
+				return lostConnection(j, time.Since(began), err)
 			}
 			return err
 		case <-deadline:
@@ -107,10 +121,10 @@ func run(j job) error {
 }
 
 func step() {
-	const pop = `SELECT lease_id, message_id::text, payload, extnamespace::regnamespace::text
-		FROM queue_pop($1), pg_extension WHERE extname = 'qlog'`
+	const pop = `SELECT lease_id, message_id::text, payload, extnamespace::regnamespace::text,
+		pg_postmaster_start_time()::text FROM queue_pop($1), pg_extension WHERE extname = 'qlog'`
 	var j job
-	if !insist(pop, []any{queue}, &j.lease, &j.id, &j.payload, &j.schema) {
+	if !insist(pop, []any{queue}, &j.lease, &j.id, &j.payload, &j.schema, &j.server) {
 		insist("CALL queue_wait($1, '2 s')", []any{queue})
 	} else if failure := run(j); failure != nil {
 		reason := strings.ToValidUTF8(strings.ReplaceAll(failure.Error(), "\x00", ""), "?")

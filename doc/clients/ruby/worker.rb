@@ -12,6 +12,18 @@ ActiveRecord::ConnectionAdapters::AbstractAdapter.set_callback(:checkout, :befor
   raise 'the job has lost its connection' if job&.connection&.finished?
 end
 
+# A transaction block of the application, such as that of a save, would join the job's transaction,
+# and its rollback would then undo nothing. So each outermost block gets a savepoint.
+module SavepointInJob
+  def transaction(**options, &block)
+    job = Thread.current.thread_variable_get(:job)
+    options[:requires_new] = true if current_transaction.equal?(job&.transaction)
+    super(**options, &block)
+  end
+
+  ActiveRecord::ConnectionAdapters::AbstractAdapter.prepend(self)
+end
+
 # Runs one job at a time, until it gets SIGTERM.
 class Worker
   QUEUE = ENV.fetch('QUEUE', 'payments')
@@ -19,11 +31,16 @@ class Worker
   STOP_TIMEOUT = Integer(ENV.fetch('STOP_TIMEOUT', '20'))
   # queue_fail retries class 40 without costing an attempt, unless it happens again and again.
   INTERRUPTED = '40003'
-  POP = "SELECT lease_id, message_id, payload::text, extnamespace::regnamespace::text
-         FROM queue_pop(?), pg_extension WHERE extname = 'qlog'"
+  POP = "SELECT lease_id, message_id, payload::text, extnamespace::regnamespace::text,
+           pg_postmaster_start_time()::text FROM queue_pop(?), pg_extension WHERE extname = 'qlog'"
+  OUTLASTED = "SELECT name
+    FROM unnest(ARRAY['idle_in_transaction_session_timeout', 'transaction_timeout']) AS name
+    WHERE current_setting(name, true)::interval BETWEEN '1 ms' AND ? * interval '1 s'
+    AND pg_postmaster_start_time() = ?"
 
   # The schema is that of qlog, in case the handler changes the search path.
-  Job = Struct.new(:lease, :id, :payload, :schema, :connection, :acked)
+  Job = Struct.new(:lease, :id, :payload, :schema, :server_start, :began,
+                   :connection, :transaction, :acked)
   Failure = Struct.new(:sqlstate, :reason)
 
   # Does the work, which commits together with the ack. It must not commit or roll back.
@@ -42,7 +59,7 @@ class Worker
     row = insist(POP, QUEUE)
     return insist("CALL queue_wait(?, '2 s')", QUEUE) unless row
 
-    job = Job.new(*row)
+    job = Job.new(*row, now)
     failure = run(job)
     return unless failure
 
@@ -53,16 +70,24 @@ class Worker
 
   # Runs the job in another thread, so that this one can renew its lease, or give it up.
   def run(job)
-    deadline = now + JOB_TIMEOUT
     thread = Thread.new { attempt(job) }
     until thread.join(1)
-      return Failure.new('57014', 'the job timed out') if past?(deadline)
+      return Failure.new('57014', 'the job timed out') if past?(job.began + JOB_TIMEOUT)
       return Failure.new(INTERRUPTED, 'the worker was stopped') if past?(@stop_by)
       return Failure.new('QL001', 'the lease is gone') if lease_gone?(job)
     end
-    thread.value
+    blame(job, thread.value)
   ensure
     abandon(job, thread) if thread.alive?
+  end
+
+  # The driver does not tell why a connection has ended. That is taken for the job's fault only
+  # if the job has outlasted a time limit of the server, and the server has not restarted.
+  def blame(job, failure)
+    return failure unless failure&.sqlstate == INTERRUPTED
+
+    limit, = insist(OUTLASTED, now - job.began, job.server_start)
+    limit ? Failure.new('25P03', "the job outlasted #{limit}: #{failure.reason}") : failure
   end
 
   def abandon(job, thread)
@@ -79,14 +104,17 @@ class Worker
     committed = db.transaction { transact(job) }
     Failure.new(nil, 'the handler rolled back') unless committed
   rescue Exception => e # rubocop:disable Lint/RescueException
-    # A lost connection is not the job's fault.
-    Failure.new(db&.active? ? sqlstate(e) : INTERRUPTED, "#{e.class}: #{e.message}")
+    Failure.new(lost?(db, e) ? INTERRUPTED : sqlstate(e), "#{e.class}: #{e.message}")
   ensure
     db&.disconnect! unless committed # A killed thread may leave its transaction open.
     ActiveRecord::Base.connection_pool.release_connection
   end
 
+  # After a deadlock, Active Record may have closed the connection itself.
+  def lost?(db, error) = !db&.active? && !sqlstate(error)&.start_with?('40')
+
   def transact(job)
+    job.transaction = ActiveRecord::Base.connection.current_transaction
     Thread.current.thread_variable_set(:job, job)
     query('SET LOCAL qlog.job_transaction = on') # Its rows need the ack to commit.
     query('SET LOCAL worker.job = on') # Any ROLLBACK clears this, even with AND CHAIN.

@@ -18,7 +18,7 @@ my $node = QlogNode->started('main', extension => 0,
 $node->sql('create role app login');
 
 my @all = map { QlogExample->new($node, $_) } qw(java go ruby php);
-my ($java, $ruby, $php) = @all[ 0, 2, 3 ];
+my ($java, $go, $ruby, $php) = @all;
 my @renewing = @all[ 0 .. 2 ];
 my $bouncer;
 
@@ -137,6 +137,30 @@ trouble 'nested transactions of a handler' => sub {
 	}
 	ends_with($ruby, [ 1, 2 ], []);
 	ends_with($php, [2], [1]);
+};
+
+trouble 'blocks that the application rolls back' => sub {
+	$ruby->push_jobs('1:partly', 2);
+	$ruby->start;
+	ends_with($ruby, [ 1, 2, 103 ], []);
+	is(join(', ', $ruby->output =~ /committed (.*)/g), '103 at depth 0', 'after_commit waits for the commit of the job');
+};
+
+# The worker for PHP sets this limit itself, and JDBC reports the server's reason.
+trouble 'a job that outlasts idle_in_transaction_session_timeout' => sub {
+	$node->sql("alter role app set idle_in_transaction_session_timeout = '1200 ms'");
+	foreach my $worker ($go, $ruby)
+	{
+		$worker->push_jobs('1:idle');
+		$worker->start;
+	}
+	foreach my $worker ($go, $ruby)
+	{
+		ends_with($worker, [], [1]);
+		cmp_ok($worker->runs(1), '<=', 1, $worker->name . ': it costs an attempt');
+		like($worker->reason(1), qr/idle.in.transaction/, $worker->name . ': the reason names the limit');
+	}
+	$node->sql('alter role app reset all');
 };
 
 trouble 'kill -9' => sub {

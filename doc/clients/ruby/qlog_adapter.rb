@@ -1,0 +1,330 @@
+# frozen_string_literal: true
+
+# An adapter for Active Job on qlog, with its worker. See doc/howto/ruby.md.
+
+require 'active_job'
+require 'active_record'
+require 'json'
+require 'pg'
+
+# Enqueues jobs on the connection of ActiveRecord::Base, and so in its transaction.
+class QlogAdapter
+  ActiveJob::QueueAdapters.const_set(:QlogAdapter, self)
+
+  # The prefix keeps the worker away from the queues of other programs.
+  PREFIX = 'active_job.'
+  SCHEMA = "SELECT extnamespace::regnamespace::text FROM pg_extension WHERE extname = 'qlog'"
+  PUSH = 'SELECT qlog.queue_push(queue, payload, deliver_at => to_timestamp(due))::text
+          FROM unnest(ARRAY[?]::text[], ARRAY[?]::json[], ARRAY[?]::float8[])
+            AS job (queue, payload, due)'
+
+  class << self
+    # After SIGTERM, this is the time at which the worker interrupts its jobs.
+    attr_accessor :stop_by
+
+    def now = Process.clock_gettime(Process::CLOCK_MONOTONIC)
+    def out_of_time? = stop_by && now > stop_by
+
+    # Replaces "qlog." with the schema of the extension, so that the search path does not matter.
+    def qualify(sql, db)
+      @schema ||= db.select_value(SCHEMA) || raise('the database lacks the extension qlog')
+      sql.gsub('qlog.') { "#{@schema}." }
+    end
+  end
+
+  def enqueue(job) = push([job], [nil])
+  def enqueue_at(job, timestamp) = push([job], [timestamp])
+
+  def enqueue_all(jobs)
+    push(jobs, jobs.map { |job| job.scheduled_at&.to_f }) unless jobs.empty?
+    jobs.each { |job| job.try(:successfully_enqueued=, true) }.size
+  end
+
+  # Rails 7.2 asks this.
+  def enqueue_after_transaction_commit? = false
+
+  # A job with continuations asks this at each checkpoint.
+  def stopping?(_job = nil) = !QlogAdapter.stop_by.nil?
+
+  private
+
+  def push(jobs, timestamps)
+    queues = jobs.map { |job| "#{PREFIX}#{job.queue_name}" }
+    payloads = jobs.map { |job| JSON.generate(job.serialize) }
+    ids = as_writer { execute(PUSH, queues, payloads, timestamps).column_values(0) }
+    jobs.zip(ids) { |job, id| job.provider_job_id = id }
+  end
+
+  # A request that reads from a replica may enqueue jobs too.
+  def as_writer(&block)
+    base = ActiveRecord::Base
+    return yield if base.current_role == base.default_role
+
+    base.connected_to(role: base.default_role, &block)
+  end
+
+  # Unlike the select methods, execute never uses the query cache.
+  def execute(sql, *values)
+    ActiveRecord::Base.connection_pool.with_connection do |db|
+      db.execute(ActiveRecord::Base.sanitize_sql_array([QlogAdapter.qualify(sql, db), *values]))
+    end
+  end
+
+  # A connection of the worker itself. It leaves the pool, so that jobs cannot delay a renewal.
+  class Connection
+    # The block tells when to stop repeating a statement.
+    def initialize(&gives_up)
+      @gives_up = gives_up
+      @mutex = Mutex.new
+    end
+
+    # Repeats a statement until it succeeds, as after a restart of the server. Returns its rows.
+    def insist(sql, *values)
+      @mutex.synchronize { query(sql, values) }
+    rescue PG::DataException, PG::SyntaxErrorOrAccessRuleViolation
+      raise # Waiting does not cure a bad argument, or a missing privilege.
+    rescue ActiveRecord::ActiveRecordError, PG::Error => e
+      warn "qlog: trying again: #{e.message}"
+      sleep 1
+      retry unless @gives_up.call
+      []
+    end
+
+    private
+
+    def query(sql, values)
+      @db.reconnect! if @db && @has_failed
+      @has_failed = false
+      @db ||= ActiveRecord::Base.connection_pool.checkout.tap { |db| db.pool.remove(db) }
+      @db.raw_connection.exec_params(QlogAdapter.qualify(sql, @db), values).values
+    rescue StandardError
+      @has_failed = true
+      raise
+    end
+  end
+
+  Message = Struct.new(:lease, :id, :payload, :attempt, :server_start)
+
+  # Takes messages from the queues that match some patterns. Earlier patterns go first.
+  class Source
+    LIST = 'SELECT queue FROM qlog.qlog_queues WHERE starts_with(queue, $1)'
+    POP = 'SELECT lease_id, message_id::text, payload::text, attempt,
+             pg_postmaster_start_time()::text FROM qlog.queue_pop($1::text[])'
+    WAIT = "CALL qlog.queue_wait($1::text[], '1 s')"
+    QUEUES_MAX = 64 # in one pop or wait
+
+    def initialize(patterns)
+      @patterns = patterns
+      @db = Connection.new { QlogAdapter.stop_by }
+      patterns.each { |name| warn "qlog: no queue matches #{name} yet" if matching(name).empty? }
+    end
+
+    # Returns a Message, or else waits for up to a second and returns nil.
+    def take
+      lists = queue_lists
+      lists.each do |list|
+        row = @db.insist(POP, list).first
+        return Message.new(*row) if row
+      end
+      lists.empty? ? sleep(1) : @db.insist(WAIT, lists.first)
+      nil
+    rescue PG::UndefinedObject => e
+      forget_queues(e)
+    end
+
+    private
+
+    # The queues of one pattern are shuffled, so that a busy one does not starve the others.
+    def queue_lists
+      names = @patterns.flat_map { |pattern| matching(pattern).shuffle }.uniq
+      names.each_slice(QUEUES_MAX).map { |list| PG::TextEncoder::Array.new.encode(list) }
+    end
+
+    # The first job of a queue creates it, so the names are read again every second.
+    def matching(pattern)
+      if @names.nil? || QlogAdapter.now > @listed_at + 1
+        @names = @db.insist(LIST, PREFIX).flatten
+        @listed_at = QlogAdapter.now
+      end
+      @names.select { |name| File.fnmatch?(PREFIX + pattern, name) }
+    end
+
+    # A queue has been dropped or renamed.
+    def forget_queues(error)
+      warn "qlog: trying again: #{error.message}"
+      sleep 1
+      @names = nil
+    end
+  end
+
+  # One run of a job, from its pop to its answer.
+  class Run
+    # queue_fail retries class 40 without costing an attempt, unless it happens again and again.
+    INTERRUPTED = '40003'
+    CONFLICT = /\A(40|53|55P03|QL002)/
+    LOST = [PG::ConnectionBad, PG::UnableToSend, PG::ConnectionException, PG::AdminShutdown,
+            PG::CrashShutdown, PG::IdleInTransactionSessionTimeout,
+            ActiveRecord::ConnectionNotEstablished].freeze
+    OUTLASTED = "SELECT name
+      FROM unnest(ARRAY['idle_in_transaction_session_timeout', 'transaction_timeout']) AS name
+      WHERE current_setting(name, true)::interval BETWEEN '1 ms' AND $1 * interval '1 s'
+      AND pg_postmaster_start_time() = $2"
+
+    Failure = Struct.new(:sqlstate, :reason)
+
+    def initialize(message, db, timeout)
+      @message = message
+      @db = db
+      @timeout = timeout
+      @began = QlogAdapter.now
+    end
+
+    def call
+      failure = supervise(Thread.new { perform })
+      return @db.insist('SELECT qlog.queue_ack($1)', @message.lease) unless failure
+
+      reason = failure.reason.dup.force_encoding('UTF-8').scrub.delete("\0")
+      warn "qlog: job #{@message.id} failed: #{reason.lines.first}"
+      @db.insist('SELECT qlog.queue_fail($1, NULL, $2, $3)',
+                 @message.lease, failure.sqlstate, reason)
+    end
+
+    private
+
+    # Returns the job's error, if it has one.
+    def perform
+      ActiveJob::Base.execute(JSON.parse(@message.payload).merge('provider_job_id' => @message.id))
+      @is_done = true
+      nil
+    rescue Exception => e # rubocop:disable Lint/RescueException
+      e
+    ensure
+      ActiveRecord::Base.connection_pool.release_connection
+    end
+
+    # Renews the lease until the job's thread ends, or gives the job up. Returns a Failure, or nil.
+    def supervise(thread)
+      until thread.join(1)
+        failure = reason_to_give_up
+        return failure if failure && !@is_done
+      end
+      failure_of(thread.value || ThreadError.new('the job ended its thread')) unless @is_done
+    ensure
+      interrupt(thread) if thread.alive?
+    end
+
+    def reason_to_give_up
+      return Failure.new('57014', 'the job timed out') if @timeout.positive? && elapsed > @timeout
+      return Failure.new(INTERRUPTED, 'the worker was stopped') if QlogAdapter.out_of_time?
+
+      gone = @db.insist('SELECT 1 WHERE qlog.queue_renew($1) IS NULL', @message.lease)
+      Failure.new('QL001', 'the lease is gone') if gone.any?
+    end
+
+    # The thread can roll back only after its statement has ended.
+    def interrupt(thread)
+      busy = drivers_of(thread).select { |driver| driver.transaction_status == PG::PQTRANS_ACTIVE }
+      thread.kill
+      busy.each(&:cancel)
+      thread.join(2) # Its ensure blocks may run.
+    rescue PG::Error
+      thread.kill # It has closed the connection already.
+    end
+
+    # raw_connection would wait for the thread's statement.
+    def drivers_of(thread)
+      owned = ActiveRecord::Base.connection_pool.connections.select { |db| db.owner == thread }
+      values = owned.flat_map { |db| db.instance_variables.map { db.instance_variable_get(_1) } }
+      values.grep(PG::Connection)
+    end
+
+    # retry_on has had its turn, so an error is final (QL005) unless the database has caused it.
+    def failure_of(error)
+      causes = Enumerator.produce(error, &:cause).take_while(&:itself)
+      reason = ["#{error.class}: #{error.message}", *error.backtrace].map(&:b).join("\n")
+      conflict = conflict_among(causes)
+      return lost_connection(reason) if !conflict && causes.any? { |cause| lost?(cause) }
+
+      Failure.new(conflict || 'QL005', reason)
+    end
+
+    def conflict_among(errors)
+      results = errors.grep(PG::Error).filter_map(&:result)
+      results.map { |result| result.error_field(PG::PG_DIAG_SQLSTATE) }.grep(CONFLICT).first
+    end
+
+    def lost?(error) = LOST.any? { |kind| error.is_a?(kind) }
+
+    # The driver does not tell why a connection has ended. That is taken for the job's fault only
+    # if the job has outlasted a time limit of the server, and the server has not restarted.
+    def lost_connection(reason)
+      limit, = @db.insist(OUTLASTED, elapsed, @message.server_start).first
+      return Failure.new(INTERRUPTED, reason) unless limit
+
+      Failure.new('25P03', "the job outlasted #{limit}: #{reason}")
+    end
+
+    def elapsed = QlogAdapter.now - @began
+  end
+
+  # Runs jobs in threads, until it gets SIGTERM.
+  class Worker
+    def initialize(settings = ENV)
+      @patterns = settings.fetch('QUEUES', '*').split(',').map(&:strip)
+      @places = SizedQueue.new(Integer(settings.fetch('THREADS', '3')))
+      @job_timeout = Float(settings.fetch('JOB_TIMEOUT', '0'))
+      @stop_timeout = Float(settings.fetch('STOP_TIMEOUT', '20'))
+      @answers = Connection.new { QlogAdapter.out_of_time? }
+      @threads = []
+      raise ArgumentError, 'QUEUES names no queue' if @patterns.empty?
+    end
+
+    def serve
+      %w[TERM INT].each { |signal| trap(signal) { stop } }
+      @answers.insist('SELECT') # It connects before the jobs can use up the pool.
+      source = Source.new(@patterns)
+      step(source) until QlogAdapter.stop_by
+    ensure
+      stop
+      @threads.each(&:join)
+    end
+
+    def stop
+      QlogAdapter.stop_by ||= QlogAdapter.now + @stop_timeout
+    end
+
+    private
+
+    def step(source)
+      @places.push(:taken) # This waits while all threads are busy.
+      message = source.take unless QlogAdapter.stop_by
+      return @places.pop unless message
+
+      @threads = [*@threads.select(&:alive?), Thread.new { run(message) }]
+      # A job that kills its worker takes an attempt from all that run beside it. So no job
+      # starts beside one that has lost two, or they would all become dead letters together.
+      @threads.last.join if message.attempt.to_i > 2
+    end
+
+    def run(message)
+      Thread.current.abort_on_exception = true # A worker that cannot answer must not go on.
+      Run.new(message, @answers, @job_timeout).call
+    ensure
+      @places.pop
+    end
+  end
+
+  if defined?(Rails::Railtie)
+    # Adds the command bin/rails qlog:work.
+    class Railtie < Rails::Railtie
+      rake_tasks do
+        desc 'Run the jobs of Active Job from qlog'
+        task 'qlog:work' => :environment do
+          Rails.application.eager_load! if Rails.configuration.cache_classes
+          ActiveRecord::Base.connection_pool.release_connection
+          Worker.new.serve
+        end
+      end
+    end
+  end
+end

@@ -1,0 +1,250 @@
+# The adapter for Active Job in an application of Rails (QlogRails): its features, and the troubles of the example workers.
+# retry_limit is 0 unless a case raises it, so a good job that loses an attempt dies. Only a full run has the cases that start many workers.
+# Needs: pgbouncer ruby ruby-pg ruby-railties ruby-activerecord ruby-activejob ruby-actionmailer
+
+use strict;
+use warnings;
+
+use IPC::Run ();
+use PostgreSQL::Test::Utils;
+use QlogNode;
+use QlogPage;
+use QlogRails;
+use QlogWire;
+use Test::More;
+
+my $node = QlogNode->started('main', extension => 0, conf => ['fsync = off']);
+my $app = QlogRails->new('app/jobs/script.rb' => <<~'JOB', 'app/mailers/greeting.rb' => <<~'MAILER');
+	class Script < ActiveJob::Base
+	  retry_on IOError, wait: 0, attempts: 3
+	  discard_on KeyError
+
+	  def perform(name, code = '')
+	    note(name)
+	    eval(code)
+	  end
+
+	  def db = ActiveRecord::Base.connection
+	  def note(name) = db.execute("INSERT INTO notes VALUES (#{db.quote(name)})")
+	  def hold = db.execute("DO 'BEGIN WHILE EXISTS (TABLE held) LOOP PERFORM pg_sleep(0.05); END LOOP; END'")
+	end
+	JOB
+	class Greeting < ActionMailer::Base
+	  def hello(to) = mail(to: to, from: 'shop@example.com', body: 'hello')
+	end
+	MAILER
+my ($db, $worker, $bouncer);
+
+END { local $?; $_ && $_->kill_kill(grace => 1) foreach $worker, $bouncer; }
+
+sub connect_as_app { return $db = QlogWire->to($node, dbname => 'shop', user => 'app') }
+sub start { return $worker = $app->start('qlog:work', PGHOST => $node->host, PGPORT => $node->port, PGDATABASE => 'shop', PGUSER => 'app', @_) }
+sub is_alive { $worker->reap_nb; return $worker->pumpable }
+sub holds { return ($db->value("select $_[0]") // '') eq 't' }
+sub reason { return $db->value("select reason from qlog_dead_letters where payload->'arguments'->>0 = '$_[0]'") }
+sub await_held { return await("count(*) = $_[0] from pg_stat_activity where wait_event = 'PgSleep'") }
+
+sub await
+{
+	my ($condition) = @_;
+
+	return $node->wait_until(sub { holds($condition) || (!is_alive() && die 'the worker has ended: ' . $app->output) }, $condition);
+}
+
+sub stops_ok
+{
+	$worker->signal('TERM');
+	return ok($worker->finish, 'SIGTERM ends the worker') || diag $app->output;
+}
+
+# The job notes its name, and then runs the code.
+sub job
+{
+	my ($name, $code, $queue) = @_;
+
+	$code //= '';
+	$queue //= 'default';
+	return $db->value(qq{select queue_push('active_job.$queue', json_build_object('job_class', 'Script', 'queue_name', '$queue',
+		'exception_executions', '{}'::json, 'arguments', array['$name', \$ruby\$$code\$ruby\$]))});
+}
+
+# Once no job is left, the notes and the dead letters must be these.
+sub ends_with
+{
+	my ($notes, $dead) = @_;
+	my $count = () = $dead =~ /\S+/g;
+
+	await(qq{count(*) >= @{[ scalar split ' ', $notes ]} from notes});
+	await("count(*) = 0 from qlog_messages where state <> 'dead' and queue <> 'active_job.later'");
+	await("count(*) >= $count from qlog_dead_letters");
+	is($db->value(q{select string_agg(name, ' ' order by name) from notes}), $notes, 'the runs');
+	return is($db->value(q{select coalesce(string_agg(name, ' ' order by name), '') from qlog_dead_letters, concat(payload->'arguments'->>0) name}),
+		$dead, 'the dead letters') || diag $app->output;
+}
+
+sub case
+{
+	my ($name, $code) = @_;
+
+	$db->value("delete from notes; insert into held default values; delete from qlog_messages; select queue_set('active_job.default', 'retry_limit', '0')");
+	return subtest $name => $code;
+}
+
+page_database($node, 'shop');
+connect_as_app();
+$db->value(q{create table notes (name text collate "C"); create table held (); create sequence conflicts;
+	select queue_create('active_job.default', '{"lease": "1 h"}')});
+start(STOP_TIMEOUT => 1);
+
+case 'a job commits with its transaction, and runs outside one' => sub {
+	job('a', q{
+		raise 'in a transaction' if db.transaction_open?
+		db.transaction { Script.perform_later('undone'); raise ActiveRecord::Rollback }
+		db.transaction do
+		  id = Script.perform_later("b'?\\\\", 'raise unless provider_job_id').provider_job_id
+		  note db.select_value("SELECT state FROM qlog_messages WHERE message_id = '#{id}'")
+		end
+		db.transaction { db.execute('SET LOCAL search_path = public'); Script.set(queue: 'a "new", queue').perform_later('c') }});
+	ends_with("a b'?\\ c uncommitted", '');
+};
+
+case 'delays, bulk enqueueing and mailers' => sub {
+	job('a', q{
+		Script.set(wait: 0.2).perform_later('b')
+		Script.set(wait_until: Time.utc(2100), queue: 'later').perform_later('never')
+		jobs = %w[c d never].map { Script.new(_1) }
+		jobs.last.queue_name = 'later'
+		jobs.last.scheduled_at = Time.utc(2101)
+		ActiveJob.respond_to?(:perform_all_later) ? ActiveJob.perform_all_later(jobs) : queue_adapter.enqueue_all(jobs)
+		raise 'no ids' unless jobs.filter_map(&:provider_job_id).uniq.size == 3
+		Greeting.hello('e@example.com').deliver_later
+		sleep 0.05 while Greeting.deliveries.empty?
+		note Greeting.deliveries.first.to.first});
+	ends_with('a b c d e@example.com', '');
+	is($db->value(q{select string_agg(to_char(visible_at at time zone 'UTC', 'YYYY-MM-DD'), ' ' order by visible_at) from qlog_messages}),
+		'2100-01-01 2101-01-01', 'delayed jobs wait in the server');
+};
+
+case 'jobs that fail' => sub {
+	job('a', 'raise IOError if executions < 2');
+	job('b', 'raise IOError');
+	job('c', 'raise KeyError');
+	job('d', 'raise Exception, "never \0\xff"');
+	job('e', q{db.execute("DO 'BEGIN RAISE deadlock_detected; END'") if db.select_value("SELECT nextval('conflicts')") < 3});
+	job('f', 'Thread.exit');
+	ends_with('a a b b b c d e e e f', 'b d f');
+	like(reason('d'), qr/^Exception: never .*script\.rb/s, 'a reason may have any bytes, and has the backtrace');
+	$db->value((page_blocks('doc/howto/ruby.md', 'sql'))[0]{code});
+	ends_with('a a b b b b c d d e e e f f', 'b d f');
+};
+
+case 'renewals while jobs have all connections of the pool, and a deleted job' => sub {
+	my @ids = map { job($_, "db.transaction { note '$_-done'; hold }") } qw(a b c);
+
+	await_held(3);
+	my $end = $db->value('select max(leased_until) from qlog_leases');
+	ok(await("min(leased_until) > '$end' from qlog_leases"), 'each lease is renewed');
+	$db->value("select queue_delete('active_job.default', '{$ids[1]}'::uuid[])");
+	await("count(*) = 2 from pg_locks where relation = 'notes'::regclass and mode = 'RowExclusiveLock'");
+	$db->value('delete from held');
+	ends_with('a a-done b c c-done', '');
+};
+
+case 'a dropped queue, and more queues than a pop takes' => sub {
+	$db->value(q{select queue_drop('active_job.later'), count(queue_create('active_job.many' || n)) from generate_series(1, 70) n});
+	job('a', '', "many$_") foreach 1, 70;
+	ends_with('a a', '');
+	$db->value(q{select count(queue_drop('active_job.many' || n)) from generate_series(1, 70) n});
+};
+
+case 'a restart of the server, and a crash' => sub {
+	job('a', 'hold');
+	foreach my $mode (qw(fast immediate))
+	{
+		await_held(1);
+		$node->safe_psql('shop', 'select qlog_checkpoint()');
+		$node->stop($mode);
+		$node->start;
+		connect_as_app();
+	}
+	await_held(1);
+	$db->value('delete from held');
+	ends_with('a a a', '');
+};
+
+case 'changed code in development' => sub {
+	$app->append('app/jobs/script.rb', "class Script; def added = note('b'); end\n");
+	job('a', 'added');
+	ends_with('a b', '');
+};
+
+case 'SIGTERM in a long job' => sub {
+	job('a', 'loop { sleep rescue nil }');
+	await('count(*) = 1 from notes');
+	stops_ok();
+	like($db->value('select last_error from qlog_messages'), qr/the worker was stopped/, 'the job says why it is back');
+	$db->value("call queue_wait('active_job.default', '1 h')");
+	is($db->value("select attempt from queue_pop('active_job.default', auto_ack => true)"), 1, 'it has lost no attempt');
+};
+
+case 'PgBouncer in transaction mode, the order of QUEUES, and SIGTERM in a job that ends in time' => sub {
+	my ($dir, $port) = (PostgreSQL::Test::Utils::tempdir_short(), PostgreSQL::Test::Cluster::get_free_port());
+
+	append_to_file("$dir/users", qq{"app" ""\n});
+	append_to_file("$dir/pgbouncer.ini", join "\n",
+		'[databases]', '* = host=' . $node->host . ' port=' . $node->port,
+		'[pgbouncer]', "listen_port = $port", "unix_socket_dir = $dir", 'auth_type = trust', "auth_file = $dir/users",
+		'pool_mode = transaction', 'server_round_robin = 1', 'server_reset_query_always = 1', '');
+	$bouncer = IPC::Run::start([ 'pgbouncer', "$dir/pgbouncer.ini" ], '<', '/dev/null', '>&', "$dir/output");
+	$node->wait_until(sub { -S "$dir/.s.PGSQL.$port" }, 'PgBouncer to come up');
+
+	job('b', "sleep 0.05 until queue_adapter.stopping?; note 'c'");
+	job('a', "Script.set(queue: 'later').perform_later('never')", 'urgent');
+	start(PGHOST => $dir, PGPORT => $port, RAILS_ENV => 'production', QUEUES => 'urg*, typo, default', THREADS => 1, STOP_TIMEOUT => 3600);
+	await('count(*) = 2 from notes');
+	stops_ok();
+	ends_with('a b c', '');
+	is(join('', $app->output =~ /^qlog: (.*)/mg), 'no queue matches typo yet', 'the only warning is about the missing queue');
+};
+
+if ($ENV{QLOG_FULL})
+{
+	case 'hung jobs' => sub {
+		job('a', 'loop { sleep rescue nil }');
+		job('b', "db.transaction { note 'undone'; hold }");
+		start(JOB_TIMEOUT => 10);
+		ends_with('a b', 'a b');
+		is(reason($_), 'the job timed out', "$_ has timed out") foreach qw(a b);
+		await("count(*) = 0 from pg_locks where relation = 'notes'::regclass");
+		stops_ok();
+	};
+
+	case 'a job that outlasts idle_in_transaction_session_timeout' => sub {
+		job('a', "db.transaction { 1.step { |n| db.execute('SELECT'); sleep n } }");
+		start(PGOPTIONS => '-c idle_in_transaction_session_timeout=500');
+		ends_with('a', 'a');
+		like(reason('a'), qr/outlasted idle_in_transaction/, 'the reason names the limit');
+		stops_ok();
+	};
+
+	# The good job is popped first, and outlasts the bad one unless it runs alone.
+	case 'a job that kills its worker' => sub {
+		$db->value("select queue_set('active_job.default', 'retry_limit', '3')");
+		job('good', "sleep 3; note 'done'");
+		job('bad', 'exit!(9)');
+		foreach (1 .. 4)
+		{
+			start()->finish;
+			$db->value("select count(queue_renew(lease_id, '1 ms')) from qlog_leases");
+		}
+		start();
+		await("count(*) = 0 from qlog_messages where state <> 'dead'");
+		await('count(*) > 0 from qlog_dead_letters');
+		is($db->value("select string_agg(payload->'arguments'->>0, ' ') from qlog_dead_letters"), 'bad', 'only the bad job is dead');
+		ok(holds("count(*) > 0 from notes where name = 'done'"), 'the good one is done');
+		stops_ok();
+	};
+}
+$node->stop;
+
+done_testing();
