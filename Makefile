@@ -309,15 +309,14 @@ build/qlog_jobs--1.3--1.5.sql: $(patsubst %,sql/qlog_jobs--%.sql,1.3--1.5 1.3--1
 	@mkdir -p $(@D)
 	cat $^ >$@
 
-# A new installation of qlog_jobs and its update share most parts (src/jobs/README.md). The last release has their objects already.
+# The scripts of qlog_jobs are joined from parts (src/jobs/README.md).
 jobs_parts = new_tables qlog_calls queues permits holds outcomes history steps failures events status flows members follow_ups \
 	step_upkeep upkeep copies planner overloads restored_grants privileges
 $(jobs_install): $(patsubst %,src/jobs/%.sql,install $(jobs_parts) install_end)
-$(jobs_update): $(patsubst %,src/jobs/%.sql,update $(jobs_parts) update_end)
-$(jobs_update): jobs_edit = s/^CREATE (FUNCTION|PROCEDURE|VIEW|TRIGGER) /CREATE OR REPLACE \1 /
+$(jobs_update): $(patsubst %,src/jobs/%.sql,update new_tables changes privileges update_end)
 $(jobs_scripts):
 	@mkdir -p $(@D)
-	sed -E '$(jobs_edit)' $^ >$@
+	cat $^ >$@
 
 # One script from the parts in src/report.
 build/qlog_report: $(wildcard src/report/*) qlog.control

@@ -92,6 +92,7 @@ BEGIN
         ('ids_like', 'EXECUTE', 'those of the views that it uses'),
         ('ids_of', 'EXECUTE', 'those of the views that it uses'),
         ('ids_of_job', 'EXECUTE', 'those of the views that it uses'),
+        ('job_records_json', 'EXECUTE', 'pop on the queue of the lease'),
         ('last_owner', 'EXECUTE', 'those of the views that it uses'),
         ('latest_outcomes_of', 'EXECUTE', 'those of the views that it uses'),
         ('lock_flow', 'EXECUTE', 'those of the views that it uses'),
@@ -166,9 +167,9 @@ BEGIN
             WHERE relnamespace = '_qlog_jobs'::regnamespace::oid AND relname = entry.name) AS found
         WHERE oid = ANY (members);
         opened := opened || object.oid;
+        CONTINUE WHEN object.oid = ANY (kept);
         EXECUTE format('COMMENT ON %s %s IS %L', object.kind, object.name,
                        format('Internal, and open to all roles. Its check: %s.', entry.checks));
-        CONTINUE WHEN object.oid = ANY (kept);
         EXECUTE format('GRANT %s ON %s %s TO PUBLIC', entry.privileges,
                        replace(object.kind, 'VIEW', 'TABLE'), object.name);
     END LOOP;

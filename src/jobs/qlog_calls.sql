@@ -61,6 +61,7 @@ BEGIN
 END $$;
 
 -- A digest of all that a dump keeps of a message, which is not its id.
+-- src/pg/jobs/fingerprint.c computes the same digest for one message.
 CREATE VIEW _qlog_jobs.fingerprints WITH (security_invoker) AS
     SELECT queue, consumer_group, message_id, visible_at,
         pg_catalog.sha256(pg_catalog.convert_to(

@@ -31,13 +31,7 @@ LANGUAGE c AS '$libdir/qlog', 'qlog_jobs_next_record';
 
 -- Returns the digest by which a job's records find its message after a restore.
 CREATE FUNCTION _qlog_jobs.fingerprint_of(of_queue bigint, id uuid) RETURNS bytea
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
-DECLARE
-    queue_name pg_catalog.text := (live_queue(of_queue)).queue;
-BEGIN
-    RETURN (SELECT fingerprint FROM fingerprints
-            WHERE queue = queue_name AND message_id = id LIMIT 1);
-END $$;
+LANGUAGE c STRICT AS '$libdir/qlog', 'qlog_jobs_fingerprint';
 
 -- Returns one record of a job. All of it is NULL if there is none.
 CREATE FUNCTION _qlog_jobs.find_record(id uuid, group_name text, of_kind text, of_name text)
@@ -146,6 +140,24 @@ COMMENT ON FUNCTION @extschema@.job_records(bigint, uuid) IS
 'Returns the steps, failures, sleeps and waits of a leased job, so that its worker can replay them.
 It raises QL004 if the job is held after a restore.';
 
+-- Returns the rows of job_records as arrays of texts, or NULL if there are none. The packages call
+-- this, because planning a query of job_records costs far more than finding that a job is new.
+CREATE FUNCTION _qlog_jobs.job_records_json(lease_id bigint, id uuid) RETURNS json
+LANGUAGE plpgsql AS $$
+BEGIN
+    IF NOT _qlog_jobs.may_have_records(lease_id, id) THEN
+        RETURN NULL;
+    END IF;
+    RETURN pg_catalog.array_to_json(ARRAY(
+        SELECT ARRAY[
+            CASE WHEN _qlog_jobs.is_named_wait(r.kind, r.name) THEN 'wait' ELSE r.kind END, r.name,
+            pg_catalog.array_to_json(r.events)::pg_catalog.text, r.state, r.result::pg_catalog.text,
+            r.winner, r.error_class, r.error, r.tries::pg_catalog.text,
+            CASE WHEN r.ended_at OPERATOR(pg_catalog.=) pg_catalog.max(r.ended_at) OVER ()
+                 THEN r.traceparent END]
+        FROM _qlog_jobs.load_records(lease_id) AS r));
+END $$;
+
 CREATE FUNCTION @extschema@.job_resume(lease_id bigint, message_id uuid)
 RETURNS TABLE (kind text, name text, state text, result json, deadline timestamptz,
                recorded_at timestamptz) LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
@@ -216,7 +228,8 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     lease pg_catalog.record := answered_lease(lease_id);
 BEGIN
-    PERFORM ask_handler(lease_id, message_id, 'forget', ''); -- A handler's function gets an error.
+    -- A handler's function gets an error here. Unlike PERFORM, an assignment starts no query.
+    found := ask_handler(lease_id, message_id, 'forget', '');
 
     -- The ack proves the privilege pop. Without it, the job would repeat its steps.
     IF lease.qlog_id IS NULL OR lease.held_id IS NOT NULL THEN

@@ -1,4 +1,4 @@
--- The update of qlog_jobs. The shared parts of src/jobs replace each function and view in place.
+-- The update of qlog_jobs. It leaves the same objects as a new installation.
 \echo Use "ALTER EXTENSION qlog_jobs UPDATE" to load this file. \quit
 
 -- Other roles may have put objects into the schemas of the extensions, so the script does not
@@ -10,11 +10,3 @@ SELECT pg_catalog.set_config('qlog_jobs.kept_objects', ARRAY(
     SELECT objid FROM pg_catalog.pg_depend AS d JOIN pg_catalog.pg_extension AS e
         ON (e.tableoid, e.oid) = (d.refclassid, d.refobjid)
     WHERE e.extname = 'qlog_jobs')::text, true);
-
--- These have no OR REPLACE.
-DROP POLICY reading ON _qlog_jobs.outcomes_to_list;
-DROP TRIGGER commit_adding ON _qlog_jobs.notes;
-DROP EVENT TRIGGER qlog_jobs_restored_grants;
-
-
----- Only in this version

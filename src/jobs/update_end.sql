@@ -1,6 +1,6 @@
 
 
----- What the update does after the shared parts
+---- The owner of the new objects
 
 DO $$
 DECLARE

@@ -60,7 +60,7 @@ begin_jobs() {
   tables=$(sed "1,/$marker/d" src/jobs/new_tables.sql)
   [ -z "$tables" ] || printf '\n\n---- What version %s has added\n%s\n' "$released" "$tables" >>src/jobs/install.sql
   sed -i "/$marker/q" src/jobs/new_tables.sql
-  sed -i "/$marker/q" src/jobs/update.sql
+  sed -i "/$marker/q" src/jobs/changes.sql
   sed -i "/$marker/q" src/jobs/update_end.sql
 }
 

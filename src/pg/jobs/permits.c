@@ -189,10 +189,13 @@ qlog_jobs_claim_row(const QlogJobsRow *record, uint64 queue)
 	return true;
 }
 
-void
+bool
 qlog_jobs_claim_records(uint64 queue, Datum id, Datum group)
 {
-	(void) qlog_jobs_claim_row(permits_find_record(id, group), queue);
+	const QlogJobsRow *record = permits_find_record(id, group);
+
+	(void) qlog_jobs_claim_row(record, queue);
+	return record != NULL;
 }
 
 /* Make qlog_jobs_claim_records available to the SQL of qlog_jobs. */
@@ -200,7 +203,7 @@ Datum
 qlog_jobs_claim(PG_FUNCTION_ARGS)
 {
 	qlog_enter_read();
-	qlog_jobs_claim_records((uint64) PG_GETARG_INT64(0), PG_GETARG_DATUM(1), PG_GETARG_DATUM(2));
+	(void) qlog_jobs_claim_records((uint64) PG_GETARG_INT64(0), PG_GETARG_DATUM(1), PG_GETARG_DATUM(2));
 	PG_RETURN_VOID();
 }
 

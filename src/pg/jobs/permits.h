@@ -23,8 +23,8 @@ extern bool qlog_jobs_is_id_of(Datum queue_id, uint64 queue);
  */
 extern bool qlog_jobs_claim_row(const QlogJobsRow *record, uint64 queue);
 
-/* Do the same for any one record of a job. */
-extern void qlog_jobs_claim_records(uint64 queue, Datum id, Datum group);
+/* Do the same for any one record of a job. Returns false if it has none. */
+extern bool qlog_jobs_claim_records(uint64 queue, Datum id, Datum group);
 
 /* Does this database have any step of the job with this id, for a consumer group of this queue? */
 extern bool qlog_jobs_has_steps(Datum id, const QlogQueue *queue);

@@ -43,6 +43,7 @@ typedef struct Record
 	Datum		state;
 	NullableDatum value;		/* JSON as text */
 	NullableDatum deadline;
+	bool		is_first;		/* the job is known to have no record, which spares searches */
 } Record;
 
 /* Return the name of a step, sleep or event. Raises an error if it is NULL, empty or too long. */
@@ -177,7 +178,7 @@ records_build_row(const Record *record, QlogRow *row)
 {
 	static const Oid types[] = {INT8OID, UUIDOID};
 	const NullableDatum message[] = {{Int64GetDatum((int64) record->queue), false}, {record->id, false}};
-	const QlogJobsRow *last = records_claim_last(record, record->kind);
+	const QlogJobsRow *last = record->is_first ? NULL : records_claim_last(record, record->kind);
 	const text *value = record->value.isnull ? NULL : DatumGetTextPP(record->value.value);
 	int			bytes = value == NULL ? 0 : (int) VARSIZE_ANY_EXHDR(value);
 	int			number = last == NULL ? 1 : DatumGetInt32(last->values[STEP_NUMBER]) + 1;
@@ -329,10 +330,10 @@ qlog_jobs_step(PG_FUNCTION_ARGS)
 	QlogRow		row = {0};
 
 	record.name = records_checked_name(fcinfo->args[2]);
-	qlog_jobs_claim_records(record.queue, record.id, record.group);
+	record.is_first = !qlog_jobs_claim_records(record.queue, record.id, record.group);
 
 	/* Earlier tries of this step may have left a failure record. Its state "failed" is final. */
-	failure = records_find_namesake(&record, "failure");
+	failure = record.is_first ? NULL : records_find_namesake(&record, "failure");
 	if (failure != NULL && qlog_jobs_column_is(failure, STEP_STATE, "failed"))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),

@@ -35,6 +35,15 @@ foreach my $before ('', 'alter default privileges revoke execute on functions fr
 	}
 }
 
+# A replaced object gets a new row. So does a function whose privileges are revoked again, which is why only open ones count.
+my $last_release = (QlogHistory::versions_from('1.3'))[-1];
+my $objects = q{select oid, ctid as place, proname as name, pg_get_functiondef(oid) as definition from pg_proc
+		where oid >= 16384 and prokind <> 'a' and has_function_privilege('app', oid, 'execute')
+	union all select oid, ctid, ev_class::regclass::name, pg_get_ruledef(oid) from pg_rewrite where oid >= 16384};
+is( $node->sql(qq{begin; create extension qlog_jobs version '$last_release'; create table released as $objects; $update;
+		select name from released r join ($objects) n using (oid, name, definition) where n.place <> r.place; rollback}),
+	'', "the update from $last_release replaces nothing that has not changed");
+
 # job_status gains columns under the objects that read it.
 my $status = q{job_status('any', gen_random_uuid())};
 my (undef, $read, $warned) = $node->psql('postgres', qq{begin; $old; select from queue_create('any');

@@ -15,6 +15,7 @@ const { blameExtension, lacksExtension, oneLine, sqlstate } = require('../rules/
  * @property {boolean} isRouter
  * @property {boolean} hasJobs The extension qlog_jobs can be used.
  * @property {boolean} hasRecords It has job_records, and so all that came with version 1.5.
+ * @property {boolean} hasRecordsJson It has version 1.8 or later.
  */
 
 const FIND = `
@@ -24,7 +25,9 @@ const FIND = `
          (SELECT proname::text FROM pg_catalog.pg_proc JOIN pg_catalog.pg_extension
             ON pronamespace = extnamespace AND extname = 'qlog_jobs'
           WHERE proname = 'job_records'
-            AND pg_catalog.oidvectortypes(proargtypes) = 'bigint, uuid') AS records
+            AND pg_catalog.oidvectortypes(proargtypes) = 'bigint, uuid') AS records,
+         (SELECT extversion FROM pg_catalog.pg_extension
+          WHERE extname = 'qlog_jobs' AND extversion !~ '^1[.][0-7]$') AS since_1_8
   FROM pg_catalog.pg_extension JOIN pg_catalog.pg_namespace n ON n.oid = extnamespace
   WHERE extname IN ('qlog', 'qlog_router')
   ORDER BY array_position(current_schemas(false), nspname), extname`;
@@ -74,6 +77,7 @@ function toExtension(rows) {
     isRouter,
     hasJobs: Boolean(jobs) && !isRouter,
     hasRecords: Boolean(records) && !isRouter,
+    hasRecordsJson: Boolean(rows[0]?.since_1_8),
   };
 }
 

@@ -49,6 +49,15 @@ const RECORD = `kind, name, state, result, tries, error_class, error, winner, tr
   to_json(events) AS events`;
 
 /**
+ * Names the fields of an element of job_records_json.
+ * @param {(string | null)[]} row
+ */
+function toRow(row) {
+  const [kind, name, events, state, result, winner, error_class, error, tries, traceparent] = row;
+  return { kind, name, events, state, result, winner, error_class, error, tries, traceparent };
+}
+
+/**
  * Returns the error for a write that a replay of the handler would repeat.
  * @param {string} label Names the step, sleep or wait that follows the write.
  */
@@ -151,16 +160,33 @@ class Journal {
     // The extension may have been created or updated since the runner connected.
     if (!servers.extension.hasRecords) servers.extension = toExtension(await transaction.ask(FIND));
     if (!servers.extension.hasJobs) throw new Error(STEPS_MISSING);
-    const records = servers.extension.hasRecords
-      ? `SELECT ${RECORD} FROM ${this.#call('job_records')}`
-      : `SELECT kind, name, state, result FROM ${this.#call('job_resume')}`;
-    const rows = await transaction.ask(records).catch((cause) => {
-      if (sqlstate(cause) !== SQLSTATE.unknownFunction) throw cause;
+    const rows = await this.#load(transaction).catch((cause) => {
+      const state = sqlstate(cause);
+      if (state !== SQLSTATE.unknownFunction && state !== SQLSTATE.unknownSchema) throw cause;
       // The extension is older, or was dropped. The next job looks again.
       servers.extension = { ...servers.extension, hasRecords: false };
       throw new Error(STEPS_MISSING, { cause });
     });
     return rows.map((row) => (row.events ? { ...row, events: JSON.parse(row.events) } : row));
+  }
+
+  /**
+   * Returns the records as rows of texts, in the cheapest way that the extension has.
+   * @param {Transaction} transaction
+   * @returns {Promise<any[]>}
+   */
+  async #load(transaction) {
+    const { hasRecords, hasRecordsJson } = this.#servers.extension;
+    if (!hasRecords) {
+      return transaction.ask(`SELECT kind, name, state, result FROM ${this.#call('job_resume')}`);
+    }
+    if (!hasRecordsJson) {
+      return transaction.ask(`SELECT ${RECORD} FROM ${this.#call('job_records')}`);
+    }
+    const [{ records }] = await transaction.ask(
+      `SELECT _qlog_jobs.job_records_json(${this.#leaseId}, '${this.id}') AS records`,
+    );
+    return JSON.parse(records ?? '[]').map(toRow);
   }
 
   /** After resume(), throws unless the server has what came with version 1.5. */

@@ -350,8 +350,11 @@ class Transaction {
       await this.commitAfter(connection, []);
       return false;
     }
-    const ack = strictAck(this.lease, ids, this.services, !isMarked || trace.changed);
-    if (this.afterAck) ack.push({ sql: `SELECT ${this.afterAck} WHERE ${IS_WRITABLE}` });
+    const mayBeReadOnly = !isMarked || trace.changed;
+    const ack = strictAck(this.lease, ids, this.services, mayBeReadOnly);
+    if (this.afterAck) {
+      ack.push({ sql: `SELECT ${this.afterAck}${mayBeReadOnly ? ` WHERE ${IS_WRITABLE}` : ''}` });
+    }
     // Without the mark, the strict ack fails if the handler has called queue_ack itself.
     try {
       const rows = await (!isMarked && trace.mayHaveAcked && !hasOutcomes(this.lease, ids)

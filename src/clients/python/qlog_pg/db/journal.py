@@ -6,6 +6,8 @@ import json
 from datetime import datetime
 from typing import Any, Iterable, NamedTuple
 
+from psycopg import errors
+
 from ..rules.tries import FailedTry
 from .own_statements import OwnStatements
 from .servers import Servers
@@ -88,6 +90,21 @@ class Journal:
     def load(self) -> Records:
         if not self._servers.features.has_job_records:
             return self._load_from_1_4()
+        if not self._servers.features.has_records_json:
+            return self._load_from_1_5()
+        try:
+            rows = self._ask(f"SELECT _qlog_jobs.job_records_json({self._job})")
+        except (errors.InvalidSchemaName, errors.UndefinedFunction):
+            # The extension was dropped, and an older one may have taken its place.
+            self._servers.features = self._servers.features._replace(has_records_json=False)
+            return self._load_from_1_5()
+        records: Records = {}
+        for kind, name, events, *fields, tries, traceparent in rows or []:
+            key = kind, name_of_any(json.loads(events)) if kind == "any" else name
+            records[key] = Record._make([*fields, int(tries or 0), traceparent])
+        return records
+
+    def _load_from_1_5(self) -> Records:
         rows = self._ask(f"""
             SELECT json_agg(json_build_array(
                 kind, name, events, state, CAST(result AS text), winner, error_class, error, tries,

@@ -50,6 +50,8 @@ SURVEY = f"""
         'has_mark', current_setting('qlog.job_transaction', true) = 'off',
         'has_job_locks', current_setting('qlog.job_locks', true) = 'off',
         'has_job_records', {HAS_JOB_RECORDS},
+        'has_records_json', (SELECT extversion !~ '^1[.][0-7]$' FROM pg_catalog.pg_extension
+                             WHERE extname = 'qlog_jobs'),
         'jobs_prefix', ({FIND_JOBS}))"""
 
 
@@ -68,6 +70,7 @@ class ServerFeatures(NamedTuple):
     has_job_locks: bool = False  # the setting qlog.job_locks, which came with version 1.6
     is_direct: bool = False  # No pooler is in between, which would give a pid of its own at login.
     has_job_records: bool = False  # qlog_jobs has version 1.5 or later.
+    has_records_json: bool = False  # It has version 1.8 or later.
 
     @staticmethod
     def of_survey(text: str, pid_at_login: int) -> ServerFeatures:
@@ -81,6 +84,7 @@ class ServerFeatures(NamedTuple):
             is_router=extension.is_router,
             jobs_prefix=found["jobs_prefix"],
             has_job_records=found["has_job_records"],
+            has_records_json=bool(found["has_records_json"]),
             database=found["database"],
             # A pop asks for no more messages than the server lets one cursor lease.
             batch_max=min(int(found["leases_max"] or BATCH_MAX), BATCH_MAX),
