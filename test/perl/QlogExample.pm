@@ -99,6 +99,7 @@ end
 
 class Payment < ActiveRecord::Base
   self.table_name = 'payment'
+  self.primary_key = 'id'
   before_save { Payment.create!(id: 102, amount: 1) && throw(:abort) if id == 101 }
   after_commit { warn "committed #{id} at depth #{Payment.connection.open_transactions}" }
 end

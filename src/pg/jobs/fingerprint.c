@@ -81,7 +81,7 @@ Datum
 qlog_jobs_fingerprint(PG_FUNCTION_ARGS)
 {
 	QlogName	id = {(const char *) PG_GETARG_UUID_P(1)->data, UUID_LEN};
-	QlogBacklogFilter filter = {.states = QLOG_ALL_STATES, .ids = {true, 1, &id},.high = PG_INT64_MAX - 1};
+	QlogBacklogFilter filter = {.states = QLOG_ALL_STATES, .ids = {true, 1, &id}, .high = PG_INT64_MAX - 1};
 	QlogListed	queue;
 	const QlogBacklogRow *found;
 

@@ -237,6 +237,7 @@ if ($ENV{QLOG_FULL})
 			start()->finish;
 			$db->value("select count(queue_renew(lease_id, '1 ms')) from qlog_leases");
 		}
+		job('next');
 		start();
 		await("count(*) = 0 from qlog_messages where state <> 'dead'");
 		await('count(*) > 0 from qlog_dead_letters');
