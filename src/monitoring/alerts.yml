@@ -60,7 +60,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'qlog.state_memory on {{ $labels.instance }} is {{ $value | humanizePercentage }} full.'
-          description: qlog_check_setup() names the queue that is slowed or refused first. Relieve it, or raise the setting and restart.
+          description: qlog_check_setup() names the queue that is slowed or refused first. Relieve it, or raise the setting that its hint names, and restart.
 
       - alert: QlogDedupMemoryHigh
         expr: qlog_limit_dedup_memory_ratio > 0.7

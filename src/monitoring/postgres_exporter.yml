@@ -213,7 +213,7 @@ qlog_log:
     - checkpoint_seq: {usage: GAUGE, description: "Number of the newest entry in the checkpoint."}
     - unlogged_decisions: {usage: GAUGE, description: "Transactions whose outcome is not in the log yet."}
     - state_memory_used_bytes: {usage: GAUGE, description: "Live objects in qlog.state_memory."}
-    - state_memory_limit_bytes: {usage: GAUGE, description: "The size of qlog.state_memory."}
+    - state_memory_limit_bytes: {usage: GAUGE, description: "The size to which the state memory can grow."}
     - index_memory_used_bytes: {usage: GAUGE, description: "The used part of qlog.index_memory, a cache that may well be full."}
     - index_memory_limit_bytes: {usage: GAUGE, description: "The size of qlog.index_memory."}
     - disk_free_bytes: {usage: GAUGE, description: "Free space on the fullest file system of qlog."}
@@ -232,7 +232,7 @@ qlog_limit:
              max(value) FILTER (WHERE metric = 'qlog_limit_waiters_ratio') AS waiters_ratio
       FROM qlog_metrics WHERE subsystem = 'limit' HAVING count(*) > 0
   metrics:
-    - state_memory_ratio: {usage: GAUGE, description: "Used part of qlog.state_memory, with reserved room."}
+    - state_memory_ratio: {usage: GAUGE, description: "Used part of the largest possible state memory, with reserved room."}
     - dedup_memory_ratio: {usage: GAUGE, description: "Used part of qlog.dedup_memory."}
     - disk_ratio: {usage: GAUGE, description: "Used part of the disk below qlog.disk_high_pct."}
     - checkpoint_store_ratio: {usage: GAUGE, description: "Used part of qlog.checkpoint_max_size."}

@@ -8,6 +8,7 @@
 #include "core/delivery/group.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/standing.h"
+#include "core/state/ready_map.h"
 #include "core/state/share.h"
 
 #include <inttypes.h>
@@ -21,6 +22,8 @@ typedef struct Found
 	uint32_t	n[QC_CLASS_COUNT];
 	uint64_t	dead;			/* letters of the queue that is looked at */
 	uint64_t	visible;		/* ... and messages that are kept and visible */
+	uint32_t	busy_cursors;
+	uint32_t	ready_cursors;
 	bool		good;
 } Found;
 
@@ -40,6 +43,7 @@ typedef struct CursorCounts
 	uint32_t	leased;
 	uint32_t	waiting;
 	uint32_t	retry;
+	uint32_t	dormant;
 } CursorCounts;
 
 static CursorCounts
@@ -56,6 +60,7 @@ count_flights(Found *found, const QcCursor *cursor)
 			expect(found, "a slot's position", flight->position, above);
 		above = flight->position + 1;
 		counts.flights++;
+		counts.dormant += flight->dormant;
 		counts.leased += flight->state == QC_FLIGHT_LEASED;
 		counts.waiting += flight->state == QC_FLIGHT_WAITING || flight->state == QC_FLIGHT_EXHAUSTED;
 		counts.retry += flight->state == QC_FLIGHT_RETRY;
@@ -117,6 +122,10 @@ check_cursor(Found *found, QcCursor *cursor)
 	}
 	found->n[QC_CLASS_FLIGHT] += counts.flights;
 	found->n[QC_CLASS_CURSOR]++;
+	found->busy_cursors += counts.flights > 0;
+	found->ready_cursors += cursor->nready > 0;
+	if (cursor->nready > 0)
+		expect(found, "a ready cursor's mark in the map", *qc_ready_map_counter(st, QC_AT(st, QcPartition, cursor->partition)->id) > 0, true);
 }
 
 /* Messages of a side queue, in order of position. */
@@ -188,6 +197,7 @@ check_group(Found *found, const QcQueue *queue, const QcGroup *group)
 	uint64_t	retrying = 0;
 	uint64_t	leased = 0;
 	uint64_t	waiting = 0;
+	uint64_t	dormant = 0;
 	uint64_t	unscanned = 0;
 
 	for (QcPartition *partition = QC_AT(st, QcPartition, queue->partitions.head); partition != NULL;
@@ -211,12 +221,14 @@ check_group(Found *found, const QcQueue *queue, const QcGroup *group)
 		retrying += cursor->is_ready && counts.retry > 0;
 		leased += counts.leased;
 		waiting += counts.waiting;
+		dormant += counts.dormant;
 	}
 	expect(found, "ready messages of a group", group->nready, ready);
 	expect(found, "messages that a pop finds", group->noffered, offered);
 	expect(found, "cursors that offer a retry", group->nretrying, retrying);
 	expect(found, "leased messages of a group", group->nleased, leased);
 	expect(found, "waiting messages of a group", group->nwaiting, waiting);
+	expect(found, "dormant messages of a group", group->ndormant, dormant);
 	expect(found, "messages that a group has not looked at", group->unscanned, unscanned);
 }
 
@@ -352,6 +364,20 @@ check_promises(Found *found)
 		expect(found, "pins that are left in a lease", qc_lease_gone(st, lease) ? 0 : lease->npinned, 0);
 }
 
+/* The counts on which growth and the search for ready messages rest. */
+static void
+check_growth(Found *found)
+{
+	QcState    *st = found->st;
+	uint64_t	marks = 0;
+
+	for (uint64_t i = 0; i <= st->ready_map_mask; i++)
+		marks += *qc_ready_map_counter(st, i * QC_CHUNK_IDS);
+	expect(found, "the marks in the ready map", marks, found->ready_cursors);
+	expect(found, "cursors with flights", st->mem.nbusy_cursors, found->busy_cursors);
+	expect(found, "a budget within its ceiling", st->mem.total[QC_BUDGET_STATE] <= st->mem.ceiling, true);
+}
+
 bool
 sim_check(SimServer *server, bool idle)
 {
@@ -365,6 +391,7 @@ sim_check(SimServer *server, bool idle)
 		check_queue(&found, queue);
 	check_leases(&found);
 	check_opens(&found);
+	check_growth(&found);
 	for (size_t i = 0; i < sizeof(counted) / sizeof(counted[0]); i++)
 		expect(&found, "objects in use", st->mem.pools[counted[i]].nused, found.n[counted[i]]);
 	if (idle)

@@ -97,6 +97,15 @@ limited(SimConfig *c)
 	c->limits = 1;
 }
 
+/* The state memory is so small that a few dozen waiting messages make it grow. */
+static void
+growing(SimConfig *c)
+{
+	c->ceiling = c->state;
+	c->state = UINT64_C(256) * 1024;
+	c->delay = 60;
+}
+
 /* Little but seeks and purges flushes the log, so a crash leaves many commits in the WAL alone. */
 static void
 ordered(SimConfig *c)
@@ -351,6 +360,7 @@ const SimScenario sim_scenarios[] = {
 	{"life-dedup", "... with dedup ids that go to files", 16, deduplicated, run_life, 0},
 	{"life-redrive", "... with dead letters that are redriven", 12, redriven, run_life, 0},
 	{"life-pins", "... whose clients answer the same leases", 12, one_lease, run_life, 0},
+	{"life-growth", "... in a state memory that grows", 12, growing, run_life, 0},
 	{"life-failing", "... on a disk whose calls fail", 20, failing, run_life, 0},
 	{"life-full", "... on a disk that gets full", 12, full, run_life, 0},
 	{"sweep", "a crash before every step, and recovery cut short", 1, NULL, run_sweep, 0},

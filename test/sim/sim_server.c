@@ -346,7 +346,7 @@ state_config(const SimWorld *world)
 {
 	return (QcStateConfig)
 	{
-		.state_bytes = world->config.state, .index_bytes = world->config.index,
+		.state_bytes = world->config.state, .ceiling_bytes = world->config.ceiling, .index_bytes = world->config.index,
 			.dedup_bytes = world->config.dedup > 0 ? world->config.dedup_bytes : 0,
 			.max_leased = world->config.max_leased, .max_waiters = SIM_PROCS
 	};

@@ -27,6 +27,7 @@ typedef struct SimConfig
 	uint64_t	ring;
 	uint32_t	wide_from;		/* logs from which an entry's owner writes it */
 	uint64_t	state;			/* bytes of state memory */
+	uint64_t	ceiling;		/* ... to which it may grow, or 0 */
 	uint64_t	index;
 	uint32_t	max_leased;
 	uint32_t	guards;			/* 0 = joint commits guard themselves */

@@ -32,14 +32,14 @@ test_pages_return(void)
 	};
 	static const QcClass classes[] = {QC_CLASS_TIMER, QC_CLASS_PARTITION, QC_CLASS_SIDE_ITEM, QC_CLASS_LOG};
 	static QcRef refs[PAGES * QC_PAGE_SIZE / 32 + 1];
-	uint64_t	size = qc_mem_block_size(sizeof(QcMem), budgets);
+	uint64_t	size = qc_mem_block_size(sizeof(QcMem), budgets, 0);
 	QcMem	   *mem = malloc(size);
 	QcClassUse	use;
 	uint32_t	n;
 	uint64_t	used;
 	uint64_t	limit;
 
-	qc_mem_init(mem, size, sizeof(QcMem), budgets);
+	qc_mem_init(mem, size, sizeof(QcMem), budgets, 0);
 	for (size_t c = 0; c < sizeof(classes) / sizeof(classes[0]); c++)
 	{
 		qc_mem_class_use(mem, classes[c], &use);
@@ -94,11 +94,11 @@ test_fullest_page(void)
 		[QC_BUDGET_DEDUP] = QC_PAGE_SIZE
 	};
 	static QcRef refs[32 * QC_PAGE_SIZE / 64 + 1];
-	uint64_t	size = qc_mem_block_size(sizeof(QcMem), budgets);
+	uint64_t	size = qc_mem_block_size(sizeof(QcMem), budgets, 0);
 	QcMem	   *mem = malloc(size);
 	uint32_t	n;
 
-	qc_mem_init(mem, size, sizeof(QcMem), budgets);
+	qc_mem_init(mem, size, sizeof(QcMem), budgets, 0);
 	n = fill(mem, QC_CLASS_FLIGHT, refs);
 
 	/* ten pages keep three quarters of their objects, the others one of sixteen */
@@ -123,11 +123,11 @@ test_reserve_of_used_pages(void)
 {
 	const uint64_t budgets[QC_BUDGET_COUNT] = {[QC_BUDGET_STATE] = 128 * QC_PAGE_SIZE};
 	static QcRef refs[128 * QC_PAGE_SIZE / 64 + 1];
-	uint64_t	size = qc_mem_block_size(sizeof(QcMem), budgets);
+	uint64_t	size = qc_mem_block_size(sizeof(QcMem), budgets, 0);
 	QcMem	   *mem = malloc(size);
 	uint32_t	n;
 
-	qc_mem_init(mem, size, sizeof(QcMem), budgets);
+	qc_mem_init(mem, size, sizeof(QcMem), budgets, 0);
 	for (n = fill(mem, QC_CLASS_SIDE_ITEM, refs); n > 0; n--)
 		qc_mem_free(mem, QC_CLASS_SIDE_ITEM, refs[n - 1]);
 	for (; qc_mem_credit(mem, QC_CLASS_SIDE_ITEM, 1, QC_URGENCY_ADDS); n++)
@@ -143,11 +143,11 @@ test_few_pin_little(void)
 {
 	const uint64_t budgets[QC_BUDGET_COUNT] = {[QC_BUDGET_STATE] = 4 << 20};
 	static QcRef refs[(4 << 20) / 64 + 1];
-	uint64_t	size = qc_mem_block_size(sizeof(QcMem), budgets);
+	uint64_t	size = qc_mem_block_size(sizeof(QcMem), budgets, 0);
 	QcMem	   *mem = malloc(size);
 	uint32_t	n;
 
-	qc_mem_init(mem, size, sizeof(QcMem), budgets);
+	qc_mem_init(mem, size, sizeof(QcMem), budgets, 0);
 	n = fill(mem, QC_CLASS_PARTITION, refs);
 	for (uint32_t i = 0; i < n; i++)
 		qc_mem_free(mem, QC_CLASS_PARTITION, i % 100 == 0 ? 0 : refs[i]);
@@ -160,12 +160,12 @@ static void
 expect_fit(const QcClass *classes, uint32_t nclasses, uint32_t n)
 {
 	const uint64_t budgets[QC_BUDGET_COUNT] = {[QC_BUDGET_STATE] = 16 << 20};
-	uint64_t	size = qc_mem_block_size(sizeof(QcMem), budgets);
+	uint64_t	size = qc_mem_block_size(sizeof(QcMem), budgets, 0);
 	QcMem	   *mem = malloc(size);
 	QcRef	   *refs = malloc(sizeof(QcRef) * n * nclasses);
 	uint32_t	made = 0;
 
-	qc_mem_init(mem, size, sizeof(QcMem), budgets);
+	qc_mem_init(mem, size, sizeof(QcMem), budgets, 0);
 	while (made < n * nclasses && (refs[made] = qc_mem_alloc(mem, classes[made % nclasses])) != 0)
 		made++;
 	CHECK_U64(made, n * nclasses);

@@ -708,7 +708,7 @@ test_urgency(void)
 		[QC_BUDGET_STATE] = 128 * QC_PAGE_SIZE,[QC_BUDGET_INDEX] = QC_BUDGET_UNIT,
 		[QC_BUDGET_DEDUP] = QC_PAGE_SIZE
 	};
-	uint64_t	size = qc_mem_block_size(sizeof(QcMem), budgets);
+	uint64_t	size = qc_mem_block_size(sizeof(QcMem), budgets, 0);
 	QcMem	   *mem = malloc(size);
 	uint32_t	per_page = QC_PAGE_SIZE / 64;
 	uint64_t	spare;
@@ -716,7 +716,7 @@ test_urgency(void)
 	uint64_t	used;
 	uint64_t	limit;
 
-	qc_mem_init(mem, size, sizeof(QcMem), budgets);
+	qc_mem_init(mem, size, sizeof(QcMem), budgets, 0);
 	spare = mem->spare / QC_PAGE_SIZE;
 	CHECK(spare >= 4 && spare <= 32);
 	for (n = 0; qc_mem_credit(mem, QC_CLASS_SIDE_ITEM, per_page, QC_URGENCY_ADDS); n++)

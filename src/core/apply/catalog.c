@@ -16,6 +16,7 @@
 #include "core/state/log.h"
 #include "core/state/partition_hash.h"
 #include "core/state/share.h"
+#include "core/state/table.h"
 #include "core/state/wait.h"
 #include "core/state/walk.h"
 
@@ -100,6 +101,20 @@ qc_partition_load(QcState *st, uint64_t id, QcQueue *queue, const QcStr *name, u
 	return catalog_alloc_partition(st, id, queue, name, side, false);
 }
 
+static uint64_t
+catalog_partition_id_hash(const QcState *st, QcRef ref)
+{
+	return qc_hash_partition(QC_AT(st, QcPartition, ref)->id);
+}
+
+static uint64_t
+catalog_partition_name_hash(const QcState *st, QcRef ref)
+{
+	const QcPartition *partition = QC_AT(st, QcPartition, ref);
+
+	return qc_hash_name(QC_AT(st, QcQueue, partition->queue)->id, qc_name_at(st, partition->name), partition->name_len);
+}
+
 /* The name's bucket is rarely in the processor's cache. It arrives during the other insertions. */
 void
 qc_partition_link(QcState *st, QcPartition *partition)
@@ -112,6 +127,8 @@ qc_partition_link(QcState *st, QcPartition *partition)
 	qc_table_link(st, &st->partition_ids, qc_hash_partition(partition->id), ref, &partition->id_next);
 	qc_walk_add_partition(st, queue, ref);
 	qc_table_link(st, &st->partition_names, hash, ref, &partition->name_next);
+	qc_table_widen(st, &st->partition_ids, catalog_partition_id_hash, offsetof(QcPartition, id_next));
+	qc_table_widen(st, &st->partition_names, catalog_partition_name_hash, offsetof(QcPartition, name_next));
 }
 
 /* Make a new partition or side queue. Returns NULL if the state memory is full. */

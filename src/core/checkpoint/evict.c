@@ -188,6 +188,7 @@ evict_partition(QcState *st, QcPartition *partition, bool linked)
 			QC_AT(st, QcGroup, cursor->group)->noffered += cursor->nready;
 		}
 		next = cursor->next;
+		qc_cursor_set_nready(st, cursor, 0);
 		qc_mem_free(&st->mem, QC_CLASS_CURSOR, ref);
 		qc_share_add(queue, QC_HOLDS_PARTITIONS, -QC_BYTES_CURSOR);
 	}

@@ -47,6 +47,7 @@
 #define QC_ROW_VERSION_1_1	8	/* of the rows that have changed since version 1.0 */
 #define QC_ROW_VERSION_1_2	9	/* of a row of flights of which some have a reason */
 #define QC_ROW_VERSION_1_5	10	/* of a queue that has counted a removal, or a group in a purge */
+#define QC_ROW_VERSION_1_8	11	/* of a queue whose last purge has kept postponed messages */
 #define QC_ROW_LEGACY_MARK	2	/* the version of the mark's row in the first release */
 
 /* The flags of a run of flights. */

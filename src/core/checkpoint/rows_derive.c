@@ -9,6 +9,7 @@
 #include "core/checkpoint/rows.h"
 #include "core/delivery/attempt.h"
 #include "core/delivery/delay.h"
+#include "core/delivery/flight.h"
 #include "core/delivery/group.h"
 #include "core/delivery/lease.h"
 #include "core/delivery/letters.h"
@@ -34,7 +35,7 @@ derive_wake_flights(QcState *st, const QcQueue *queue, QcCursor *cursor, int64_t
 			continue;
 		flight->due = qc_clock_due(st, flight->due);
 		if (qc_queue_exhausted(queue, flight->attempt))
-			flight->state = QC_FLIGHT_EXHAUSTED;
+			qc_flight_end_wait(st, flight, QC_FLIGHT_EXHAUSTED);
 		if ((flight->state == QC_FLIGHT_EXHAUSTED && !qc_queue_numbered(queue)) || flight->due <= now)
 			qc_flight_due(st, flight);
 		else if (!qc_timer_arm_flight(st, flight, monotonic + (flight->due - now), monotonic, false))
@@ -43,20 +44,44 @@ derive_wake_flights(QcState *st, const QcQueue *queue, QcCursor *cursor, int64_t
 	return true;
 }
 
-/*
- * Handle a partition that has not caught up with a purge of its queue. It stays stale and only its
- * leases count, so its waiting flights are taken out of the groups' counts.
- */
-static void
-derive_stale(QcState *st, QcPartition *partition)
+/* Start the timer of a flight that a purge has kept, even if it is due: firing brings its stale partition up to date. */
+static bool
+derive_arm_kept(QcState *st, QcFlight *flight, int64_t purge_time, int64_t now, int64_t monotonic)
 {
-	qc_assert(qc_partition_stale(st, partition));
-	for (QcRef c = partition->cursors; c != 0; c = QC_AT(st, QcCursor, c)->next)
-	{
-		const QcCursor *cursor = QC_AT(st, QcCursor, c);
+	int64_t		due = qc_clock_due(st, flight->due);
 
-		QC_AT(st, QcGroup, cursor->group)->nwaiting -= cursor->nwaiting;
+	/* The correction for a clock that was set back must not make the flight look purged. */
+	if (due > purge_time)
+		flight->due = due;
+	return qc_timer_arm_flight(st, flight, monotonic + (due - now), monotonic, false);
+}
+
+/*
+ * Handle a partition that has not caught up with a purge of its queue. It stays stale, and the flights that
+ * the purge has taken leave the groups' counts. Returns false if there is no memory for a timer.
+ */
+static bool
+derive_stale(QcState *st, QcPartition *partition, int64_t now, int64_t monotonic)
+{
+	int64_t		purge_time = QC_AT(st, QcQueue, partition->queue)->purge_time;
+
+	qc_assert(qc_partition_stale(st, partition));
+	for (QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL; cursor = QC_AT(st, QcCursor, cursor->next))
+	{
+		QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
+		uint32_t	kept = 0;
+
+		for (QcFlight *flight = QC_AT(st, QcFlight, cursor->flights.head); flight != NULL; flight = QC_AT(st, QcFlight, flight->of_cursor.next))
+		{
+			qc_flight_set_dormant(st, flight, qc_flight_postponed(flight, purge_time));
+			kept += flight->dormant;
+			if (flight->dormant && !derive_arm_kept(st, flight, purge_time, now, monotonic))
+				return false;
+		}
+		group->nwaiting -= cursor->nwaiting - kept;
+		cursor->sifted = kept > 0 && kept == cursor->nwaiting;
 	}
+	return true;
 }
 
 bool
@@ -65,10 +90,7 @@ qc_rows_derive_partition(QcState *st, QcPartition *partition, int64_t now, int64
 	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
 
 	if (qc_partition_stale(st, partition))
-	{
-		derive_stale(st, partition);
-		return true;
-	}
+		return derive_stale(st, partition, now, monotonic);
 	partition->visible = qc_partition_all(st, partition);
 	if (partition->side == QC_SIDE_NONE)
 		queue->visible += partition->visible;
@@ -224,5 +246,6 @@ qc_rows_loaded(QcState *st, int64_t now, int64_t monotonic, QcError *err)
 			return qc_error_set(err, QC_FULL, QC_ROWS_NO_MEMORY);
 	}
 	derive_mark_all_clean(st);
+	qc_mem_loaded(&st->mem);
 	return derive_letters(st) ? QC_OK : qc_error_set(err, QC_FULL, QC_ROWS_NO_MEMORY);
 }

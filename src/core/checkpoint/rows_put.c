@@ -204,6 +204,20 @@ rows_put_grants(Dump *d, QcRef first, uint32_t ngrants)
 	}
 }
 
+/* Return the oldest version of a queue's row that has all the fields which the queue needs. */
+static uint8_t
+rows_queue_version(const QcQueue *queue)
+{
+	if (queue->purge_time != 0)
+		return QC_ROW_VERSION_1_8;
+	for (int cause = 0; cause < QC_REMOVALS; cause++)
+	{
+		if (queue->removed[cause] > 0)
+			return QC_ROW_VERSION_1_5;
+	}
+	return queue->last_number != 0 ? QC_ROW_VERSION_1_1 : QC_ROW_VERSION;
+}
+
 /* Encode a queue's definition and counters for load_queue. Needs the state lock. */
 static void
 rows_put_queue(Dump *d, QcRef ref)
@@ -211,7 +225,7 @@ rows_put_queue(Dump *d, QcRef ref)
 	QcQueue    *queue = QC_AT(d->st, QcQueue, ref);
 	QcWriter   *w = d->batch;
 	size_t		version_at = w->len - 1;
-	bool		has_removed = false;
+	uint8_t		version = rows_queue_version(queue);
 
 	qc_assert_locked(d->st);
 	qc_put_u32(w, queue->database);
@@ -247,14 +261,14 @@ rows_put_queue(Dump *d, QcRef ref)
 	qc_put_u64(w, queue->unread);
 	rows_put_volume(w, &queue->kept);
 	qc_put_u64(w, queue->first_position);
-	for (int cause = 0; cause < QC_REMOVALS; cause++)
-		has_removed |= queue->removed[cause] > 0;
-	if ((queue->last_number == 0 && !has_removed) || w->full)
+	if (version == QC_ROW_VERSION || w->full)
 		return;
-	w->buf[version_at] = has_removed ? QC_ROW_VERSION_1_5 : QC_ROW_VERSION_1_1;
+	w->buf[version_at] = version;
 	qc_put_u64(w, queue->last_number);
-	for (int cause = 0; has_removed && cause < QC_REMOVALS; cause++)
+	for (int cause = 0; version >= QC_ROW_VERSION_1_5 && cause < QC_REMOVALS; cause++)
 		qc_put_u64(w, queue->removed[cause]);
+	if (version == QC_ROW_VERSION_1_8)
+		qc_put_u64(w, (uint64_t) queue->purge_time);
 }
 
 /* The key of a group. A deleted group keeps its queue's id, as the queue may be freed first. */

@@ -7,7 +7,8 @@
  *
  * A key is a letter and the ids in parentheses below, as big-endian u64. A value begins with u8
  * version, which is 1 with these exceptions. The row C of a queue with a counter has 8, and 10 once
- * the queue has counted a removal. A row D has 10 while a purge frees the group's flights. The row E
+ * the queue has counted a removal. It has 11 if the last purge has kept postponed messages.
+ * A row D has 10 while a purge frees the group's flights. The row E
  * of a side queue of dead letters has 8: its start and ranges tell which letters are left, whereas
  * in version 1 the rows I did. A row G has 9 if one of its runs has a reason. The first release
  * used the numbers 2 to 7 (doc/format.md).
@@ -28,7 +29,8 @@
  *	 deduplicated u64, messages dropped u64, messages in side queues u64 and their bytes u64,
  *	 messages ever visible u64 and their bytes u64, messages removed unread u64, messages kept u64
  *	 and their bytes u64, as last counted, first position of partitions that are made u64; in
- *	 versions 8 and 10, the last message number u64; in version 10, the five counts of QcRemoval, u64 each.
+ *	 versions 8, 10 and 11, the last message number u64; in 10 and 11, the five counts of QcRemoval, u64 each;
+ *	 in 11, the last purge's time i64. A partition that has not seen that purge keeps the messages postponed beyond it.
  *
  * D (queue, group): start u8, start at i64, side queue of its dead letters u64, name str, state u8
  *	 (0 being made, 1 live, 2 dead), acked u64, redelivered u64, last pop i64, messages not done u64

@@ -138,7 +138,7 @@ sleeper_derive(QcState *st, QcPartition *partition)
 	partition->visible = qc_partition_all(st, partition);
 	for (QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL; cursor = QC_AT(st, QcCursor, cursor->next))
 	{
-		cursor->nready = qc_partition_count(st, partition, cursor->fetch);
+		qc_cursor_set_nready(st, cursor, qc_partition_count(st, partition, cursor->fetch));
 		QC_AT(st, QcGroup, cursor->group)->noffered -= cursor->nready;
 		qc_cursor_refresh(st, cursor);
 	}

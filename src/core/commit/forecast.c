@@ -216,6 +216,7 @@ qc_forecast_judge(QcState *st, const QcForecast *forecast, QcLack *lack, QcError
 
 	qc_assert_exclusive(st);
 	*lack = QC_LACK_NOTHING;
+	qc_mem_grow(&st->mem, (uint64_t) (forecast->delayed * qc_share_item_bytes(QC_SIDE_DELAY)));
 
 	/* Delayed messages must fit into the share of their queue. */
 	if (demand.queue != NULL && forecast->delays && !qc_share_would_admit(st, &demand, more_free))

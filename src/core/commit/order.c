@@ -7,19 +7,14 @@
 #include <assert.h>
 
 #include "core/delivery/attempt.h"
+#include "core/delivery/dormant.h"
 #include "core/delivery/finish.h"
 #include "core/delivery/flight.h"
 #include "core/delivery/lease.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
+#include "core/state/cordon.h"
 #include "core/state/walk.h"
-
-/*
- * A purge of a queue reaches its partitions lazily, and one hold may touch hundreds of them. So if
- * the queue has many flights, the purge visits all partitions, and leaves only a few in each cursor.
- */
-#define MANY_FLIGHTS	2000
-#define LAZY_FLIGHTS	8
 
 size_t
 qc_order_size(const QcPlan *plan, uint32_t transactions)
@@ -92,10 +87,41 @@ order_count_flights(const QcState *st, const QcQueue *queue)
 	return n;
 }
 
-/* Return the next partition above the id `after` that an item purges or seeks in, or NULL. Needs the state lock. */
-static QcPartition *
-order_partition(QcState *st, const QcUnsettledItem *item, uint64_t after)
+/* Count the transactions that are committing a purge or a seek with this scope, up to two. */
+static int
+order_count_cordons(const QcState *st, uint64_t scope)
 {
+	const QcClaim *first = qc_claim_find(st, scope, 0, UINT64_MAX);
+
+	return first == NULL ? 0 : 1 + (qc_claim_foreign(st, scope, 0, UINT64_MAX, first->owner.backend) != NULL);
+}
+
+/* Is only one purge of the partition under way? Of two, either may be decided in the midst of the other's slices. */
+static bool
+order_purges_alone(const QcState *st, const QcPartition *partition)
+{
+	return order_count_cordons(st, QC_SCOPE_PARTITION + partition->id) +
+		order_count_cordons(st, QC_SCOPE_PARTITIONS + QC_AT(st, QcQueue, partition->queue)->id) < 2;
+}
+
+/* Must an item for the whole queue visit all partitions? Even with few flights, it must find the cursors that another purge has begun. */
+static bool
+order_must_visit_all(const QcState *st, const QcQueue *queue)
+{
+	uint64_t	flights = order_count_flights(st, queue);
+	const QcClaim *cordon;
+
+	if (flights == 0 || flights > QC_PURGE_MANY_FLIGHTS)
+		return flights > 0;
+	cordon = qc_claim_from(st, QC_SCOPE_PARTITION, 0);
+	return (cordon != NULL && cordon->partition < QC_SCOPE_PARTITIONS) || order_count_cordons(st, QC_SCOPE_PARTITIONS + queue->id) > 1;
+}
+
+/* Return the next partition that an item purges or seeks in, or NULL. Needs the exclusive state lock. */
+static QcPartition *
+order_partition(QcState *st, const QcUnsettledItem *item, QcOrderAhead *ahead)
+{
+	uint64_t	after = ahead->partition;
 	uint64_t	id = item->partition;
 
 	qc_assert_locked(st);
@@ -107,7 +133,18 @@ order_partition(QcState *st, const QcUnsettledItem *item, uint64_t after)
 
 		if (queue == NULL)
 			return NULL;
-		if (order_count_flights(st, queue) > MANY_FLIGHTS)
+
+		/*
+		 * This is decided before the first visit, because a sift that has begun must reach every
+		 * flight.
+		 */
+		if (after == 0 && ahead->group == 0 && ahead->end == 0 && order_must_visit_all(st, queue))
+		{
+			ahead->visits_all = true;
+			if (item->kind == QC_UNSETTLED_PURGE)
+				qc_dormant_begin_sift(st, queue, qc_item_purge_time(item));
+		}
+		if (ahead->visits_all)
 			return qc_resident_after(st, queue, after);
 		id = queue->default_partition_id;
 	}
@@ -127,12 +164,20 @@ order_next_cursor(QcState *st, const QcUnsettledItem *item, QcPartition *partiti
 	uint64_t	lowest = UINT64_MAX;
 
 	qc_assert_exclusive(st);
+	if (qc_purge_may_stay_stale(st, partition))
+		return NULL;
 	qc_partition_touch(st, partition);
 	for (QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL;
 		 cursor = QC_AT(st, QcCursor, cursor->next))
 	{
 		uint64_t	id = QC_AT(st, QcGroup, cursor->group)->id;
-		bool		frees = cursor->nflights > few && (item->kind == QC_UNSETTLED_PURGE || id == item->group);
+		bool		has_many = cursor->nflights > few;
+
+		/*
+		 * A purge finishes a cursor that it has begun, so that its decision need not look at the
+		 * flights.
+		 */
+		bool		frees = item->kind == QC_UNSETTLED_PURGE ? has_many || cursor->purging : has_many && id == item->group;
 
 		if (frees && id >= ahead->group && id < lowest)
 		{
@@ -141,7 +186,7 @@ order_next_cursor(QcState *st, const QcUnsettledItem *item, QcPartition *partiti
 		}
 	}
 	if (next != NULL && (lowest != ahead->group || ahead->end == 0))
-		*ahead = (QcOrderAhead) {ahead->done, ahead->partition, lowest, 0, next->fetch};
+		*ahead = (QcOrderAhead) {ahead->done, ahead->partition, lowest, 0, next->fetch, ahead->visits_all};
 	return next;
 }
 
@@ -159,6 +204,8 @@ order_free_flights(QcState *st, QcCursor *cursor, const QcUnsettledItem *item, Q
 	qc_assert(budget > 0);
 	cursor->seeking |= seek;
 	cursor->purging |= !seek;
+	if (!seek && ahead->position == 0)
+		cursor->sifted = order_purges_alone(st, QC_AT(st, QcPartition, cursor->partition));
 	for (; flight != NULL && budget > 0; budget--)
 	{
 		QcFlight   *next = QC_AT(st, QcFlight, flight->of_cursor.next);
@@ -167,6 +214,8 @@ order_free_flights(QcState *st, QcCursor *cursor, const QcUnsettledItem *item, Q
 			qc_cursor_finish(st, cursor, flight);
 		else if (flight->lease == 0 && !qc_flight_postponed(flight, qc_item_purge_time(item)))
 			qc_cursor_purge_ahead(st, cursor, flight);
+		else if (flight->lease == 0)
+			qc_dormant_sift(st, cursor, flight);
 		else if (seek && flight->pinner == 0)
 			qc_lease_drop(st, QC_AT(st, QcLease, flight->lease), flight);
 		flight = next;
@@ -175,7 +224,7 @@ order_free_flights(QcState *st, QcCursor *cursor, const QcUnsettledItem *item, Q
 	if (flight != NULL && flight->position < ahead->end)
 		ahead->position = flight->position;
 	else
-		*ahead = (QcOrderAhead) {.done = ahead->done, .partition = ahead->partition, .group = ahead->group + 1};
+		*ahead = (QcOrderAhead) {.done = ahead->done, .partition = ahead->partition, .group = ahead->group + 1, .visits_all = ahead->visits_all};
 }
 
 bool
@@ -187,14 +236,14 @@ qc_order_ahead(QcState *st, const QcUnsettled *unsettled, uint64_t lsn, QcOrderA
 	for (uint32_t n = 0; ref != 0 && n < budget; n++)
 	{
 		const QcUnsettledItem *item = QC_AT(st, QcUnsettledItem, ref);
-		QcPartition *partition = order_partition(st, item, ahead->partition);
+		QcPartition *partition = order_partition(st, item, ahead);
 
 		/*
 		 * A few flights are left to the decision, so that a small purge or seek takes effect at
 		 * one moment. A changing queue delivers nothing anyway.
 		 */
 		bool		changing = partition != NULL && QC_AT(st, QcQueue, partition->queue)->changing;
-		uint32_t	few = changing || (item->partition == 0 && ahead->partition != 0) ? LAZY_FLIGHTS : budget;
+		uint32_t	few = changing || (item->partition == 0 && ahead->partition != 0) ? QC_PURGE_LAZY_FLIGHTS : budget;
 		QcCursor   *cursor = partition == NULL ? NULL : order_next_cursor(st, item, partition, few, ahead);
 
 		if (cursor != NULL)
@@ -206,7 +255,10 @@ qc_order_ahead(QcState *st, const QcUnsettled *unsettled, uint64_t lsn, QcOrderA
 			return true;
 		}
 		if (partition != NULL)
-			*ahead = (QcOrderAhead) {.done = ahead->done, .partition = partition->id};
+		{
+			qc_purge_sift(st, partition);
+			*ahead = (QcOrderAhead) {.done = ahead->done, .partition = partition->id, .visits_all = ahead->visits_all};
+		}
 		else
 		{
 			*ahead = (QcOrderAhead) {.done = ref};

@@ -49,12 +49,15 @@ typedef struct QcOrderAhead
 	uint64_t	group;			/* in the next partition, so are the groups with a lower id */
 	uint64_t	position;		/* so are this group's flights below this position */
 	uint64_t	end;			/* the cursor's fetch at the first visit; 0 before that */
+	bool		visits_all;		/* the item is for a whole queue, which had many flights */
 } QcOrderAhead;
 
 /*
  * Free up to `budget` of the flights that the purges and seeks of a committed entry are about to
  * free, so that its decision is a short hold. Returns true if there may be more. lsn is the end of
  * the flushed commit record. Needs the exclusive state lock.
+ *
+ * The flights that the purge of a queue keeps are sifted on the way (core/delivery/dormant.h).
  *
  * Nothing is logged. A replay frees the same flights at the decision, and a checkpoint in between
  * holds the unsettled entry, which recovery then settles as committed. A pop must not find a gap in

@@ -82,6 +82,7 @@ qc_cursor_free(QcState *st, QcCursor *cursor)
 	qc_assert(cursor->nflights == 0 && cursor->nleased == 0 && cursor->nblocks == 0);
 	qc_cursor_unlist(st, cursor);
 	qc_partition_rate_forget(st, cursor);
+	qc_cursor_set_nready(st, cursor, 0);
 	qc_share_charge(st, partition, QC_HOLDS_PARTITIONS, -QC_BYTES_CURSOR);
 	cursor->fetch = partition->id;
 	cursor->nflights = (uint32_t) group->id;

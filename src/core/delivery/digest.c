@@ -166,7 +166,7 @@ digest_standing(QcState *st, const QcQueue *queue, const QcPartition *partition,
 						  partition->next - from - qc_range_covered(st, partition, from, partition->next));
 }
 
-/* Add the group's next flight. In a stale partition only leased flights have survived the purge. */
+/* Add the group's next flight. In a stale partition only leased and dormant flights have survived the purge. */
 static void
 digest_flight(QcState *st, const QcQueue *queue, const QcPartition *partition, QcDigest *digest)
 {
@@ -186,10 +186,11 @@ digest_flight(QcState *st, const QcQueue *queue, const QcPartition *partition, Q
 	if (lease != NULL)
 		digest->value += FACT(FACT_LEASED, partition->id, group->id, flight->position, lease->id,
 							  (uint64_t) lease->lease_us, lease->committed);
-	if (lease != NULL || !qc_partition_stale(st, partition))
-		digest->value += FACT(FACT_FLIGHT, partition->id, group->id, flight->position, flight->attempt,
-							  flight->spared, flight->alone);
-	if (flight->postponed && !qc_partition_stale(st, partition))
+	if (qc_partition_stale(st, partition) && !qc_flight_outlives_purge(flight))
+		return;
+	digest->value += FACT(FACT_FLIGHT, partition->id, group->id, flight->position, flight->attempt,
+						  flight->spared, flight->alone);
+	if (flight->postponed)
 		digest->value += FACT(FACT_POSTPONED, partition->id, group->id, flight->position);
 }
 

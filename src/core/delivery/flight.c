@@ -83,12 +83,15 @@ flight_count(QcState *st, QcCursor *cursor, int by)
 
 	if (cursor->nflights == 0 && !cursor->throttled)
 		(void) qc_tree_insert(st, &busy_tree, &group->busy, QC_REF(st, cursor));
+	if (cursor->nflights == 0)
+		st->mem.nbusy_cursors++;
 	group->nflights += (uint32_t) by;
 	cursor->nflights += (uint32_t) by;
 	if (cursor->nflights == 0)
 	{
 		if (!cursor->throttled)
 			qc_tree_remove(st, &busy_tree, &group->busy, QC_REF(st, cursor));
+		st->mem.nbusy_cursors--;
 		cursor->untried = 0;
 	}
 }
@@ -160,12 +163,34 @@ qc_flight_make(QcState *st, QcCursor *cursor, uint64_t position, bool credited)
 }
 
 void
+qc_flight_set_dormant(QcState *st, QcFlight *flight, bool dormant)
+{
+	if (flight->dormant == dormant)
+		return;
+	QC_AT(st, QcGroup, QC_AT(st, QcCursor, flight->cursor)->group)->ndormant += dormant ? 1 : UINT32_MAX;
+	flight->dormant = dormant;
+}
+
+void
+qc_flight_end_wait(QcState *st, QcFlight *flight, QcFlightState state)
+{
+	QcGroup    *group = flight->dormant ? QC_AT(st, QcGroup, QC_AT(st, QcCursor, flight->cursor)->group) : NULL;
+
+	/* If a purge under way keeps the flight, its decision can no longer rely on the count. */
+	if (group != NULL && qc_flight_postponed(flight, group->sifts_for))
+		group->sifts_for = 0;
+	qc_flight_set_dormant(st, flight, false);
+	flight->state = state == QC_FLIGHT_RETRY ? QC_FLIGHT_RETRY : QC_FLIGHT_EXHAUSTED;
+}
+
+void
 qc_flight_free(QcState *st, QcCursor *cursor, QcFlight *flight)
 {
 	QcRef		ref = QC_REF(st, flight);
 
 	qc_assert(flight->cursor == QC_REF(st, cursor) && cursor->nflights > 0);
 	qc_timer_disarm(st, &flight->timer);
+	qc_flight_set_dormant(st, flight, false);
 	if (qc_cause_has_reason(flight->cause))
 		(void) qc_flight_set_failure(st, flight, 0, NULL, false);
 	if (flight_is_in_tree(ref))
@@ -207,6 +232,8 @@ qc_flight_wait(QcState *st, QcCursor *cursor, QcFlight *flight, int64_t due)
 	}
 	flight->state = QC_FLIGHT_WAITING;
 	flight->due = due;
+	qc_flight_set_dormant(st, flight, !qc_flight_retries(flight) && due > group->sifts_for);
+	cursor->sifted = cursor->sifted && flight->dormant;
 	cursor->untried |= !qc_flight_retries(flight);
 	if (!qc_flight_retries(flight) && due > group->postponed_until)
 		group->postponed_until = due;

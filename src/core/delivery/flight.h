@@ -67,6 +67,19 @@ qc_flight_postponed(const QcFlight *flight, int64_t time)
 	return time != 0 && flight->state != QC_FLIGHT_LEASED && !qc_flight_retries(flight) && flight->due > time;
 }
 
+/* Is a flight of a stale partition still unfinished? The purge has taken the others. */
+static inline bool
+qc_flight_outlives_purge(const QcFlight *flight)
+{
+	return flight->state == QC_FLIGHT_LEASED || flight->dormant;
+}
+
+/* Set QcFlight.dormant, and keep the count of its group. */
+extern void qc_flight_set_dormant(QcState *st, QcFlight *flight, bool dormant);
+
+/* Let a waiting flight become QC_FLIGHT_RETRY or QC_FLIGHT_EXHAUSTED. The caller lists it. */
+extern void qc_flight_end_wait(QcState *st, QcFlight *flight, QcFlightState state);
+
 /* Free the flights that are neither leased nor postponed beyond `time`. The caller has removed the cursor from the group's counts. */
 extern void qc_cursor_drop_waiting(QcState *st, QcCursor *cursor, int64_t time);
 

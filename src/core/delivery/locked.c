@@ -35,7 +35,9 @@ locked_park(QcState *st, const QcPopRequest *request, QcCursor *cursor, QcFlight
 		flight->state = QC_FLIGHT_WAITING;
 		flight->due = 0;
 		cursor->nwaiting++;
+		cursor->sifted = 0;
 		request->group->nwaiting++;
+		request->group->has_parked = true;
 		flight = next;
 	}
 	qc_cursor_refresh(st, cursor);

@@ -7,11 +7,13 @@
 #include <assert.h>
 
 #include "core/base/mutant.h"
+#include "core/delivery/dormant.h"
 #include "core/delivery/flight.h"
 #include "core/delivery/ready.h"
 #include "core/state/log.h"
 #include "core/state/range.h"
 #include "core/state/steps.h"
+#include "core/state/walk.h"
 
 #define VERDICTS 16
 
@@ -73,11 +75,15 @@ purge_drop_below(QcState *st, QcPartition *partition, uint64_t bound, int64_t ti
 	for (QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL;
 		 cursor = QC_AT(st, QcCursor, cursor->next))
 	{
-		QC_AT(st, QcGroup, cursor->group)->purged_aside += purge_count_pending(st, partition, cursor, bound);
-		qc_cursor_drop_waiting(st, cursor, QC_AT(st, QcGroup, cursor->group)->state == QC_GROUP_DEAD ? 0 : time);
-		cursor->purging = 0;
-		if (cursor->fetch < partition->start)
-			cursor->fetch = qc_skip_aborted(st, partition, partition->start);
+		QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
+
+		group->purged_aside += purge_count_pending(st, partition, cursor, bound);
+		if (!cursor->sifted)
+			qc_cursor_drop_waiting(st, cursor, group->state == QC_GROUP_DEAD ? 0 : time);
+		cursor->purging = cursor->sifted = 0;
+		if (cursor->fetch >= partition->start)
+			continue;
+		cursor->fetch = qc_skip_aborted(st, partition, partition->start);
 		qc_dirty_cursor(st, cursor);
 	}
 	qc_dirty_partition(st, partition);
@@ -119,28 +125,35 @@ purge_count_rest(QcState *st, QcPartition *partition)
 
 /* Bring a stale partition up to date with a purge that took everything below bound. */
 static void
-purge_catch_up(QcState *st, QcPartition *partition, uint64_t bound, int64_t time)
+purge_catch_up(QcState *st, QcPartition *partition, uint64_t bound)
 {
 	const QcQueue *queue = QC_AT(st, QcQueue, partition->queue);
-
-	/* If it has missed an earlier purge too, then that one has taken all its flights. */
-	bool		keeps = time != 0 && partition->purges + 1 == queue->purges;
+	bool		keeps = false;
 
 	qc_assert(qc_partition_stale(st, partition));
 	partition->purges = queue->purges;
 	for (QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL;
 		 cursor = QC_AT(st, QcCursor, cursor->next))
 	{
+		QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
+
+		/* The dormant flights have stayed in the group's count, and are counted again below. */
+		if (queue->purge_time != 0 && cursor->untried && group->state != QC_GROUP_DEAD)
+		{
+			group->nwaiting -= cursor->sifted ? cursor->nwaiting : qc_dormant_count(st, cursor, queue->purge_time).dormant;
+			keeps = true;
+		}
+
 		/* The purge has emptied the lists. */
 		cursor->offers_retry = false;
 		cursor->is_ready = 0;
-		cursor->nready = 0;
+		qc_cursor_set_nready(st, cursor, 0);
 
 		/* The link of a throttled cursor is in use for its tree. */
 		if (!cursor->throttled)
 			cursor->ready.prev = cursor->ready.next = 0;
 	}
-	purge_drop_below(st, partition, bound, keeps ? time : 0);
+	purge_drop_below(st, partition, bound, queue->purge_time);
 	assert(partition->visible == 0);
 	if (keeps)
 		purge_count_rest(st, partition);
@@ -149,7 +162,47 @@ purge_catch_up(QcState *st, QcPartition *partition, uint64_t bound, int64_t time
 void
 qc_partition_follow_purge(QcState *st, QcPartition *partition)
 {
-	purge_catch_up(st, partition, partition->stable, 0);
+	purge_catch_up(st, partition, partition->stable);
+}
+
+bool
+qc_purge_keeps_all(const QcState *st, const QcCursor *cursor)
+{
+	return cursor->sifted ||
+		(cursor->nflights <= QC_WALK_SLICE && qc_dormant_count(st, cursor, 0).dormant == cursor->nflights - cursor->nleased);
+}
+
+bool
+qc_purge_may_stay_stale(const QcState *st, const QcPartition *partition)
+{
+	bool		has_dormant = false;
+
+	if (!qc_partition_stale(st, partition) || partition->aborted.head != 0)
+		return false;
+	for (const QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL; cursor = QC_AT(st, QcCursor, cursor->next))
+	{
+		if (cursor->purging || cursor->nflights > QC_PURGE_LAZY_FLIGHTS || !qc_purge_keeps_all(st, cursor))
+			return false;
+		has_dormant |= cursor->nwaiting > 0;
+	}
+	return has_dormant;
+}
+
+void
+qc_purge_sift(QcState *st, QcPartition *partition)
+{
+	qc_assert_exclusive(st);
+	for (QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL; cursor = QC_AT(st, QcCursor, cursor->next))
+	{
+		int64_t		time = QC_AT(st, QcGroup, cursor->group)->sifts_for;
+
+		if (time == 0 || cursor->purging || qc_dormant_count(st, cursor, time).misfits == 0)
+			continue;
+		qc_partition_touch(st, partition);
+		for (QcRef ref = cursor->flights.head; ref != 0; ref = QC_AT(st, QcFlight, ref)->of_cursor.next)
+			qc_dormant_sift(st, cursor, QC_AT(st, QcFlight, ref));
+		qc_cursor_refresh(st, cursor);
+	}
 }
 
 static bool
@@ -250,22 +303,69 @@ purge_take_unsettled(QcState *st, const QcQueue *queue, QcPurgeKept kept)
 			QcPartition *partition = QC_AT(st, QcPartition, QC_AT(st, QcPending, ref)->partition);
 
 			if (partition->queue == QC_REF(st, queue) && qc_partition_stale(st, partition))
-				purge_catch_up(st, partition, purge_first_kept(st, partition, kept, &verdicts), kept.time);
+				purge_catch_up(st, partition, purge_first_kept(st, partition, kept, &verdicts));
 		}
 	}
 }
 
-/* Return the group's next partition after `last`, or its first, that may have messages which are postponed beyond `time`. */
-static QcPartition *
-purge_next_postponing(const QcState *st, const QcGroup *group, const QcPartition *last, int64_t time)
+/* Return the group's next cursor after `last`, or its first, that may have postponed messages. */
+static QcCursor *
+purge_next_postponing(const QcState *st, const QcGroup *group, const QcCursor *last)
 {
-	const QcCursor *cursor;
+	QcCursor   *cursor;
 
-	if (time == 0 || group->postponed_until <= time)
-		return NULL;
-	while ((cursor = qc_busy_cursor(st, group, last == NULL ? 0 : last->id + 1, false)) != NULL && !cursor->untried)
-		last = QC_AT(st, QcPartition, cursor->partition);
-	return cursor == NULL ? NULL : QC_AT(st, QcPartition, cursor->partition);
+	while ((cursor = qc_busy_cursor(st, group, last == NULL ? 0 : QC_AT(st, QcPartition, last->partition)->id + 1, false)) != NULL && !cursor->untried)
+		last = cursor;
+	return cursor;
+}
+
+/* Will the cursor keep some flights, and are not all of those without a lease dormant? */
+static bool
+purge_is_mixed(const QcState *st, const QcCursor *cursor, int64_t time)
+{
+	QcDormantCount count = qc_dormant_count(st, cursor, time);
+
+	return count.kept > 0 && count.dormant < cursor->nflights - cursor->nleased;
+}
+
+/*
+ * Before a purge, let only those flights of the group be dormant that it keeps. Returns true if a cursor is mixed.
+ * This is the way of a small purge and of a replay at the start. Any other has sifted the flights already.
+ */
+static bool
+purge_judge_dormant(QcState *st, const QcGroup *group, int64_t time)
+{
+	bool		may_keep = time != 0 && group->postponed_until > time;
+	bool		has_mixed = false;
+
+	if ((time != 0 && group->sifts_for == time) || (group->ndormant == 0 && !may_keep))
+		return false;
+	for (QcCursor *cursor = NULL; (cursor = purge_next_postponing(st, group, cursor)) != NULL;)
+	{
+		/*
+		 * Only the last purge's time is kept, so a partition must first follow an earlier one that
+		 * judges otherwise.
+		 */
+		if (qc_dormant_count(st, cursor, time).misfits > 0)
+		{
+			qc_partition_touch(st, QC_AT(st, QcPartition, cursor->partition));
+			qc_dormant_end_overdue(st, cursor, time);
+			cursor->sifted = 0;
+		}
+		has_mixed = has_mixed || purge_is_mixed(st, cursor, time);
+	}
+	return has_mixed;
+}
+
+/* After that purge, update the partitions of the mixed cursors, because some of the kept flights may be due. */
+static void
+purge_update_mixed(QcState *st, const QcGroup *group, int64_t time)
+{
+	for (const QcCursor *cursor = NULL; (cursor = purge_next_postponing(st, group, cursor)) != NULL;)
+	{
+		if (purge_is_mixed(st, cursor, time))
+			qc_partition_touch(st, QC_AT(st, QcPartition, cursor->partition));
+	}
 }
 
 /* Note the lags of the queue's live groups before a purge, in the order of their list. */
@@ -307,16 +407,24 @@ void
 qc_purge_queue(QcState *st, QcQueue *queue, QcPurgeKept kept)
 {
 	uint64_t	lags[QC_GROUPS_MAX] = {0};
+	bool		has_mixed = false;
 
 	qc_assert_exclusive(st);
 	purge_note_lags(st, queue, lags);
+	for (QcRef ref = queue->groups; ref != 0; ref = QC_AT(st, QcGroup, ref)->next)
+		has_mixed |= purge_judge_dormant(st, QC_AT(st, QcGroup, ref), kept.time);
+	queue->purge_time = has_mixed ? kept.time : 0;
 	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL;
 		 group = QC_AT(st, QcGroup, group->next))
 	{
 		/* Start rules stay, since they place a group among the surviving messages. */
 		group->ready.head = group->ready.tail = group->nretrying = 0;
 		group->backlogs.head = group->backlogs.tail = 0;
-		group->nready = group->noffered = group->nwaiting = group->unscanned = 0;
+		group->nready = group->noffered = group->unscanned = 0;
+		group->nwaiting = group->ndormant;
+		group->sifts_for = 0;
+		if (group->ndormant > 0)
+			queue->purge_time = kept.time;
 	}
 	queue->visible = 0;
 	queue->purges++;
@@ -324,12 +432,8 @@ qc_purge_queue(QcState *st, QcQueue *queue, QcPurgeKept kept)
 	qc_dirty_queue(st, queue);
 	if (queue->nappending > 0)
 		purge_take_unsettled(st, queue, kept);
-	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL; group = QC_AT(st, QcGroup, group->next))
-	{
-		for (QcPartition *partition = NULL; (partition = purge_next_postponing(st, group, partition, kept.time)) != NULL;)
-			if (qc_partition_stale(st, partition))
-				purge_catch_up(st, partition, partition->stable, kept.time);
-	}
+	for (QcRef ref = queue->groups; ref != 0 && has_mixed; ref = QC_AT(st, QcGroup, ref)->next)
+		purge_update_mixed(st, QC_AT(st, QcGroup, ref), kept.time);
 	purge_count_removed(st, queue, lags);
 }
 
@@ -483,13 +587,19 @@ qc_purge_put(QcState *st, const QcQueue *queue, const QcPurge *purge, QcWriter *
 	(void) purge_list_entries(st, queue, xid, w);
 }
 
+/* Count the group's postponed messages. Among many flights, those count too whose timers are just about to fire. */
 static uint64_t
-purge_count_postponed(const QcState *st, const QcCursor *cursor, int64_t now)
+purge_count_postponed(const QcState *st, const QcGroup *group, int64_t now)
 {
 	uint64_t	n = 0;
 
-	for (QcRef ref = cursor->untried && cursor->nwaiting > 0 ? cursor->flights.head : 0; ref != 0; ref = QC_AT(st, QcFlight, ref)->of_cursor.next)
-		n += qc_flight_postponed(QC_AT(st, QcFlight, ref), now);
+	if (group->ndormant == 0 || group->nflights > QC_PURGE_MANY_FLIGHTS)
+		return group->ndormant;
+	for (const QcCursor *cursor = NULL; (cursor = purge_next_postponing(st, group, cursor)) != NULL;)
+	{
+		for (const QcFlight *flight = QC_AT(st, QcFlight, cursor->flights.head); flight != NULL; flight = QC_AT(st, QcFlight, flight->of_cursor.next))
+			n += flight->dormant && qc_flight_postponed(flight, now);
+	}
 	return n;
 }
 
@@ -502,39 +612,68 @@ qc_purge_count_queue(QcState *st, const QcQueue *queue, int64_t now)
 	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL;
 		 group = QC_AT(st, QcGroup, group->next))
 	{
-		uint64_t	n = group->nready + group->nwaiting + group->unscanned;
+		uint64_t	n = group->nready + group->nwaiting + group->unscanned - purge_count_postponed(st, group, now);
 
-		for (const QcPartition *partition = NULL; (partition = purge_next_postponing(st, group, partition, now)) != NULL;)
-			if (!qc_partition_stale(st, partition))
-				n -= purge_count_postponed(st, qc_cursor_of(st, partition, group), now);
 		if (group->state == QC_GROUP_LIVE && n > most)
 			most = n;
 	}
 	return most;
 }
 
-uint64_t
-qc_purge_count_partition(QcState *st, QcPartition *partition, int64_t now)
+/* Return the queue's live group with the lowest id from this one on, or NULL. */
+static const QcGroup *
+purge_group_from(const QcState *st, const QcQueue *queue, uint64_t id)
 {
-	const QcQueue *queue = QC_AT(st, QcQueue, partition->queue);
-	uint64_t	most = 0;
+	const QcGroup *first = NULL;
 
-	qc_assert_locked(st);
-	qc_partition_touch(st, partition);
-	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL;
-		 group = QC_AT(st, QcGroup, group->next))
+	for (const QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL; group = QC_AT(st, QcGroup, group->next))
 	{
-		const QcCursor *cursor = qc_cursor_of(st, partition, group);
-		uint64_t	n;
-
-		if (group->state != QC_GROUP_LIVE)
-			continue;
-		if (cursor == NULL || cursor->fetch == QC_UNSET)
-			n = qc_group_scanning(group) ? partition->visible : 0;
-		else
-			n = qc_partition_count(st, partition, cursor->fetch) + cursor->nflights - cursor->nleased - purge_count_postponed(st, cursor, now);
-		if (n > most)
-			most = n;
+		if (group->state == QC_GROUP_LIVE && group->id >= id && (first == NULL || group->id < first->id))
+			first = group;
 	}
-	return most;
+	return first;
+}
+
+/* Count a slice of the cursor's flights that a purge would take. Returns true if there are more. */
+static bool
+purge_count_flights(const QcState *st, const QcCursor *cursor, int64_t now, QcPurgeCount *count)
+{
+	const QcFlight *flight;
+
+	if (!cursor->untried || cursor->nwaiting == 0)
+	{
+		count->flights = cursor->nflights - cursor->nleased;
+		return false;
+	}
+	flight = qc_cursor_seek(st, cursor, count->position);
+	for (int i = 0; flight != NULL && i < QC_PURGE_MANY_FLIGHTS; i++, flight = QC_AT(st, QcFlight, flight->of_cursor.next))
+	{
+		count->flights += flight->state != QC_FLIGHT_LEASED && !qc_flight_postponed(flight, now);
+		count->position = flight->position + 1;
+	}
+	return flight != NULL;
+}
+
+bool
+qc_purge_count_partition(QcState *st, QcPartition *partition, int64_t now, QcPurgeCount *count)
+{
+	const QcGroup *group = purge_group_from(st, QC_AT(st, QcQueue, partition->queue), count->group);
+	const QcCursor *cursor;
+	uint64_t	n;
+
+	qc_assert_exclusive(st);
+	if (group == NULL)
+		return false;
+	if (group->id != count->group)
+		*count = (QcPurgeCount) {.most = count->most, .group = group->id};
+	qc_partition_touch(st, partition);
+	cursor = qc_cursor_of(st, partition, group);
+	if (cursor == NULL || cursor->fetch == QC_UNSET)
+		n = qc_group_scanning(group) ? partition->visible : 0;
+	else if (purge_count_flights(st, cursor, now, count))
+		return true;
+	else
+		n = qc_partition_count(st, partition, cursor->fetch) + count->flights;
+	*count = (QcPurgeCount) {.most = n > count->most ? n : count->most, .group = group->id + 1};
+	return purge_group_from(st, QC_AT(st, QcQueue, partition->queue), count->group) != NULL;
 }

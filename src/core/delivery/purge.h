@@ -11,13 +11,22 @@
  * Call qc_partition_touch before using its cursors, flights or start.
  *
  * The unsettled messages of a stale partition survive. If the purge takes some of those too, it
- * updates their partition at once. So it does for postponed messages. The caller holds the state lock.
+ * updates their partition at once. Its dormant flights survive too, and stay in the counts of their
+ * groups (dormant.h). They are exactly those that are postponed beyond QcQueue.purge_time, which
+ * is how a start finds them. The caller holds the state lock.
  */
 #ifndef QC_DELIVERY_PURGE_H
 #define QC_DELIVERY_PURGE_H
 
 #include "core/format/effect.h"
 #include "core/state/state.h"
+
+/*
+ * A purge of a queue reaches its partitions lazily, and one hold may touch hundreds of them. So if
+ * the queue has many flights, the purge visits all partitions, and leaves only a few to free in each cursor.
+ */
+#define QC_PURGE_MANY_FLIGHTS	2000
+#define QC_PURGE_LAZY_FLIGHTS	8
 
 /* Has the partition not seen a purge of its queue yet? */
 static inline bool
@@ -33,13 +42,22 @@ qc_partition_stale(const QcState *st, const QcPartition *partition)
  */
 extern void qc_partition_follow_purge(QcState *st, QcPartition *partition);
 
-/* Bring the partition up to date; frees flights that no lease holds. */
+/* Bring the partition up to date; frees the flights that the purge has taken. */
 static inline void
 qc_partition_touch(QcState *st, QcPartition *partition)
 {
 	if (qc_partition_stale(st, partition))
 		qc_partition_follow_purge(st, partition);
 }
+
+/* Is it known that a cursor of a stale partition loses no flight? */
+extern bool qc_purge_keeps_all(const QcState *st, const QcCursor *cursor);
+
+/* Is the partition stale, with a few dormant flights and nothing to free? Touching it would only cause a row to be stored. */
+extern bool qc_purge_may_stay_stale(const QcState *st, const QcPartition *partition);
+
+/* Sift the flights of those cursors of the partition in which the purge under way frees nothing ahead (dormant.h). */
+extern void qc_purge_sift(QcState *st, QcPartition *partition);
 
 /* Return the lowest position kept without touching the partition. The shared lock is enough. */
 static inline uint64_t
@@ -78,6 +96,17 @@ extern void qc_purge_put(QcState *st, const QcQueue *queue, const QcPurge *purge
 
 /* Count the messages that a purge would now take from the group that would lose most. */
 extern uint64_t qc_purge_count_queue(QcState *st, const QcQueue *queue, int64_t now);
-extern uint64_t qc_purge_count_partition(QcState *st, QcPartition *partition, int64_t now);
+
+/* The same count for one partition, and how far it has come; all zero at first. */
+typedef struct QcPurgeCount
+{
+	uint64_t	most;			/* the result, among the groups with an id below `group` */
+	uint64_t	group;
+	uint64_t	flights;		/* of that group, below `position` */
+	uint64_t	position;
+} QcPurgeCount;
+
+/* Count a slice, and return true if there is more. */
+extern bool qc_purge_count_partition(QcState *st, QcPartition *partition, int64_t now, QcPurgeCount *count);
 
 #endif							/* QC_DELIVERY_PURGE_H */

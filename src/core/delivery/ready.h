@@ -10,7 +10,7 @@
 #ifndef QC_DELIVERY_READY_H
 #define QC_DELIVERY_READY_H
 
-#include "core/state/state.h"
+#include "core/state/ready_map.h"
 
 /*
  * Add the cursor to the ready list or remove it, as its state demands, and wake waiters if it is
@@ -35,7 +35,7 @@ qc_cursor_add_ready(QcState *st, QcCursor *cursor, int64_t by)
 {
 	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
 
-	cursor->nready += (uint64_t) by;
+	qc_cursor_set_nready(st, cursor, cursor->nready + (uint64_t) by);
 	group->nready += (uint64_t) by;
 	if (cursor->is_ready)
 		group->noffered += (uint64_t) by;

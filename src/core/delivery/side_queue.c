@@ -14,15 +14,36 @@
 #include "core/state/log.h"
 #include "core/state/share.h"
 #include "core/state/steps.h"
+#include "core/state/table.h"
 #include "core/state/timer.h"
 
 #define OF_SIDE offsetof(QcSideItem, of_side)
 #define AIM_STEPS 32			/* through a bucket that is shared with a target of many messages */
 
+static uint64_t
+side_position_hash(const QcPartition *side, uint64_t position)
+{
+	return qc_hash_id(side->id ^ qc_hash_id(position));
+}
+
+static uint64_t
+side_item_position_hash(const QcState *st, QcRef ref)
+{
+	const QcSideItem *item = QC_AT(st, QcSideItem, ref);
+
+	return side_position_hash(QC_AT(st, QcPartition, item->side), item->position);
+}
+
+static uint64_t
+side_item_id_hash(const QcState *st, QcRef ref)
+{
+	return qc_hash_id(QC_AT(st, QcSideItem, ref)->hash);
+}
+
 static QcRef *
 side_position_bucket(QcState *st, const QcPartition *side, uint64_t position)
 {
-	return qc_table_bucket(st, &st->side_items, qc_hash_id(side->id ^ qc_hash_id(position)));
+	return qc_table_bucket(st, &st->side_items, side_position_hash(side, position));
 }
 
 QcSideItem *
@@ -55,6 +76,7 @@ qc_side_add(QcState *st, QcPartition *side, uint64_t position, bool credited)
 	item->side = QC_REF(st, side);
 	item->state = QC_SIDE_ITEM_UNSETTLED;
 	item->position = position;
+	qc_table_widen(st, &st->side_items, side_item_position_hash, offsetof(QcSideItem, next));
 	qc_list_append(st, &side->items, ref, OF_SIDE);
 	qc_dirty_side_item(st, item);
 	return item;
@@ -102,6 +124,7 @@ qc_side_set_hash(QcState *st, QcSideItem *item, uint32_t hash)
 	item->hash_next = *bucket;
 	*bucket = QC_REF(st, item);
 	st->delayed_ids.count++;
+	qc_table_widen(st, &st->delayed_ids, side_item_id_hash, offsetof(QcSideItem, hash_next));
 }
 
 /*

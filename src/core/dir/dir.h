@@ -13,7 +13,7 @@
  *
  * The keys of IDENTITY are directory_id (random; copies and standbys share it), system_identifier,
  * node_id (random; each copy gets its own), rmgr_id (qlog.rmgr_id at the last start) and
- * former_rmgr_id (its value before the last change, or 0). A directory of version 6 has no queue option above 26.
+ * former_rmgr_id (its value before the last change, or 0). A directory of version 6 has no queue option above 26, and no row of version 11.
  * One of version 5 has no QC_DEAD_LASTING, and none
  * of the nacks and releases that cause it. One of version 4 has no QC_NACK_POSTPONES,
  * one of version 3 no QC_PURGE_REQUEST, and one of version 2 no effect "withdraw". Version 1 also lacks the last two keys, and its WAL records have the id 128. LANES

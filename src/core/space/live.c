@@ -49,7 +49,7 @@ live_enter_partition(Judge *j, uint64_t id)
 
 /*
  * Is a message of [first, end), which lies below the partition's start or in ranges, still in flight in
- * some group? If a purge has yet to reach the partition, only leased messages count.
+ * some group? If a purge has yet to reach the partition, only those count that it keeps.
  */
 static bool
 live_any_in_flight(Judge *j, uint64_t first, uint64_t end)
@@ -66,7 +66,7 @@ live_any_in_flight(Judge *j, uint64_t first, uint64_t end)
 		for (; flight != NULL && flight->position < end; flight = QC_AT(st, QcFlight, flight->of_cursor.next))
 		{
 			j->steps++;
-			if ((flight->state == QC_FLIGHT_LEASED || !j->stale))
+			if (!j->stale || qc_flight_outlives_purge(flight))
 				return true;
 		}
 	}

@@ -303,6 +303,11 @@ retain_look_at_queue(QcState *st, QcRetainStep *step, QcQueue *queue)
 		QcPartition *partition = QC_AT(st, QcPartition, st->retain_partition);
 
 		step->looked++;
+		if (qc_purge_may_stay_stale(st, partition))
+		{
+			st->retain_partition = partition->of_queue.next;
+			continue;
+		}
 		if (!retain_tidy_partition(st, step, queue, partition))
 			return;
 		if (partition->side == QC_SIDE_NONE)

@@ -14,38 +14,85 @@
 #include "core/state/wait.h"
 
 #define QC_TABLES	13
+#define WIDENING_MAX 16			/* wide buckets for each first one, which bounds the move of a
+								 * chain */
+#define READY_MAP_BYTES 32768	/* of the ceiling, for each counter of the ready map */
 
-/*
- * Choose the number of buckets of each hash table: a power of two, about one per object that fits.
- * The last table is sized by the dedup memory.
- */
-static void
-state_table_sizes(const QcStateConfig *config, uint32_t sizes[QC_TABLES])
+/* The memory by which a hash table is sized. */
+typedef enum TableSizing
 {
-	static const uint32_t bytes_per_bucket[QC_TABLES] = {8192, 8192, 512, 512, 1024, 8192, 512, 512, 2048, 1024, 1024, 1024, 1024};
+	SIZED_BY_BUDGET,
+	SIZED_BY_DEDUP,
+	SIZED_TO_WIDEN,				/* by the budget, with wide buckets for the ceiling (table.h) */
+	SIZED_WIDE					/* it begins with these, because a chain may be too long to move */
+} TableSizing;
 
-	for (int i = 0; i < QC_TABLES; i++)
-	{
-		uint64_t	bytes = i == QC_TABLES - 1 ? config->dedup_bytes : config->state_bytes;
-		uint32_t	n = 64;
+/* A hash table of QcState. It gets about one bucket for each object that fits. */
+typedef struct TableKind
+{
+	size_t		offset;
+	uint32_t	bytes_per_bucket;
+	TableSizing sizing;
+} TableKind;
 
-		while (n < (1u << 27) && (uint64_t) n * bytes_per_bucket[i] < bytes)
-			n *= 2;
-		sizes[i] = n;
-	}
+static const TableKind table_kinds[QC_TABLES] = {
+	{offsetof(QcState, queue_names), 8192, SIZED_BY_BUDGET},
+	{offsetof(QcState, queue_ids), 8192, SIZED_BY_BUDGET},
+	{offsetof(QcState, partition_names), 512, SIZED_TO_WIDEN},
+	{offsetof(QcState, partition_ids), 512, SIZED_TO_WIDEN},
+	{offsetof(QcState, lease_ids), 1024, SIZED_BY_BUDGET},
+	{offsetof(QcState, log_ids), 8192, SIZED_BY_BUDGET},
+	{offsetof(QcState, side_items), 512, SIZED_TO_WIDEN},
+	{offsetof(QcState, delayed_ids), 512, SIZED_TO_WIDEN},
+	{offsetof(QcState, sleep.chunks), 2048, SIZED_BY_BUDGET},
+	{offsetof(QcState, delayed_targets), 1024, SIZED_WIDE},
+	{offsetof(QcState, reasons.by_key), 1024, SIZED_TO_WIDEN},
+	{offsetof(QcState, reasons.by_flight), 1024, SIZED_TO_WIDEN},
+	{offsetof(QcState, dedups.claims), 1024, SIZED_BY_DEDUP}
+};
+
+/* Return a number of buckets for so much memory, which is a power of two. */
+static uint32_t
+state_buckets_for(uint64_t bytes, uint32_t bytes_per_bucket)
+{
+	uint32_t	n = 64;
+
+	while (n < (1u << 27) && (uint64_t) n * bytes_per_bucket < bytes)
+		n *= 2;
+	return n;
 }
 
-/* Return the bytes of the fixed part: QcState, the buckets, the waiters, the ring of acks and the dedup ids. */
+/* Return an empty table with its numbers of buckets, but without their places. */
+static QcTable
+state_size_table(const QcStateConfig *config, const TableKind *kind)
+{
+	QcTable		table = {.nbuckets = state_buckets_for(config->state_bytes, kind->bytes_per_bucket)};
+	uint32_t	nwide = state_buckets_for(config->ceiling_bytes, kind->bytes_per_bucket);
+
+	if (kind->sizing == SIZED_BY_DEDUP)
+		return (QcTable) {.nbuckets = state_buckets_for(config->dedup_bytes, kind->bytes_per_bucket)};
+	if (table.nbuckets < nwide / WIDENING_MAX)
+		table.nbuckets = nwide / WIDENING_MAX;
+	if (kind->sizing != SIZED_BY_BUDGET && nwide > table.nbuckets)
+		table.nwide = nwide;
+	return table;
+}
+
+static uint64_t
+state_ready_counters(const QcStateConfig *config)
+{
+	return state_buckets_for(config->ceiling_bytes > config->state_bytes ? config->ceiling_bytes : config->state_bytes, READY_MAP_BYTES);
+}
+
+/* Return the bytes of the fixed part: QcState, the buckets, the ready map, the waiters, the ring of acks and the dedup ids. */
 static uint64_t
 state_fixed_size(const QcStateConfig *config)
 {
-	uint32_t	sizes[QC_TABLES];
 	uint64_t	bytes = (sizeof(QcState) + QC_REF_UNIT - 1) / QC_REF_UNIT * QC_REF_UNIT;
 
-	state_table_sizes(config, sizes);
 	for (int i = 0; i < QC_TABLES; i++)
-		bytes += (uint64_t) sizes[i] * sizeof(QcRef);
-	bytes += (uint64_t) config->max_waiters * sizeof(QcWaiter);
+		bytes += (uint64_t) state_size_table(config, &table_kinds[i]).nbuckets * sizeof(QcRef);
+	bytes += state_ready_counters(config) * sizeof(uint32_t) + (uint64_t) config->max_waiters * sizeof(QcWaiter);
 	return bytes + qc_acked_size(config->state_bytes) + qc_dedup_size(config->dedup_bytes);
 }
 
@@ -53,8 +100,35 @@ uint64_t
 qc_state_size(const QcStateConfig *config)
 {
 	const uint64_t budgets[QC_BUDGET_COUNT] = {config->state_bytes, config->index_bytes, qc_dedup_claim_bytes(config->dedup_bytes)};
+	uint64_t	bytes = qc_mem_block_size(state_fixed_size(config), budgets, config->ceiling_bytes);
 
-	return qc_mem_block_size(state_fixed_size(config), budgets);
+	for (int i = 0; i < QC_TABLES; i++)
+		bytes += (uint64_t) state_size_table(config, &table_kinds[i]).nwide * sizeof(QcRef);
+	return bytes;
+}
+
+/* Place the first buckets of all tables from the offset `at` on, and return their end. The wide ones follow the pages. */
+static uint64_t
+state_place_tables(QcState *st, const QcStateConfig *config, uint64_t at)
+{
+	uint64_t	wide_at = st->mem.size;
+
+	for (int i = 0; i < QC_TABLES; i++)
+	{
+		QcTable    *table = (QcTable *) ((uint8_t *) st + table_kinds[i].offset);
+
+		*table = state_size_table(config, &table_kinds[i]);
+		table->buckets = at;
+		table->wide = wide_at;
+		at += (uint64_t) table->nbuckets * sizeof(QcRef);
+		wide_at += (uint64_t) table->nwide * sizeof(QcRef);
+		if (table_kinds[i].sizing == SIZED_WIDE && table->nwide > 0)
+		{
+			memset((uint8_t *) st + table->wide, 0, wide_at - table->wide);
+			table->nmoved = table->nbuckets;
+		}
+	}
+	return at;
 }
 
 QcState *
@@ -64,32 +138,13 @@ qc_state_init(void *block, const QcStateConfig *config)
 	uint64_t	fixed = state_fixed_size(config);
 	uint64_t	dedups_at = fixed - qc_dedup_size(config->dedup_bytes);
 	uint64_t	at = (sizeof(QcState) + QC_REF_UNIT - 1) / QC_REF_UNIT * QC_REF_UNIT;
-	uint32_t	sizes[QC_TABLES];
 	const uint64_t budgets[QC_BUDGET_COUNT] = {config->state_bytes, config->index_bytes, qc_dedup_claim_bytes(config->dedup_bytes)};
-	QcTable    *tables[QC_TABLES];
 
 	memset(block, 0, dedups_at);
-	qc_mem_init(&st->mem, qc_state_size(config), fixed, budgets);
-	tables[0] = &st->queue_names;
-	tables[1] = &st->queue_ids;
-	tables[2] = &st->partition_names;
-	tables[3] = &st->partition_ids;
-	tables[4] = &st->lease_ids;
-	tables[5] = &st->log_ids;
-	tables[6] = &st->side_items;
-	tables[7] = &st->delayed_ids;
-	tables[8] = &st->sleep.chunks;
-	tables[9] = &st->delayed_targets;
-	tables[10] = &st->reasons.by_key;
-	tables[11] = &st->reasons.by_flight;
-	tables[12] = &st->dedups.claims;
-	state_table_sizes(config, sizes);
-	for (int i = 0; i < QC_TABLES; i++)
-	{
-		tables[i]->buckets = at;
-		tables[i]->nbuckets = sizes[i];
-		at += (uint64_t) sizes[i] * sizeof(QcRef);
-	}
+	qc_mem_init(&st->mem, qc_mem_block_size(fixed, budgets, config->ceiling_bytes), fixed, budgets, config->ceiling_bytes);
+	st->ready_map = state_place_tables(st, config, at);
+	st->ready_map_mask = state_ready_counters(config) - 1;
+	at = st->ready_map + state_ready_counters(config) * sizeof(uint32_t);
 	assert(at % QC_REF_UNIT == 0);
 	st->snapshot_seq = UINT64_MAX;
 	st->waiters = at;

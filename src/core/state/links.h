@@ -34,6 +34,9 @@ typedef struct QcTable
 	uint64_t	buckets;		/* byte offset in the block */
 	uint32_t	nbuckets;
 	uint32_t	count;
+	uint64_t	wide;			/* byte offset of the wide buckets (table.h) */
+	uint32_t	nwide;			/* a larger power of two, or 0 if there are none */
+	uint32_t	nmoved;			/* the chains of so many first buckets have moved there */
 } QcTable;
 
 /*

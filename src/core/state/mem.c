@@ -33,6 +33,8 @@ QC_CLASS_LIST(QC_CLASS_CHECK)
 
 #define OWN_QUEUES_MAX	(UINT64_C(256) << 20)
 
+#define GROWTH_STEPS	16		/* a step of growth is this part of the initial budget */
+
 #define NEXT_PAGES	16			/* of other classes, that one qc_mem_next passes */
 
 static uint64_t
@@ -53,7 +55,7 @@ mem_round_up(uint64_t bytes)
  * The texts of reasons have no other pages (reason.h).
  */
 static uint32_t
-mem_own_pages(uint64_t state_bytes, QcClass class)
+mem_own_pages(uint64_t state_bytes, uint64_t ceiling, QcClass class)
 {
 	uint64_t	bytes = mem_round_up(state_bytes);
 
@@ -61,28 +63,28 @@ mem_own_pages(uint64_t state_bytes, QcClass class)
 		return (uint32_t) ((bytes / 5 * 2 < OWN_QUEUES_MAX ? bytes / 5 * 2 : OWN_QUEUES_MAX) / QC_PAGE_SIZE);
 	if (class == QC_CLASS_REASON_TEXT)
 		return (uint32_t) (mem_round_up(bytes / 32 + 1) / QC_PAGE_SIZE);
-	return class == QC_CLASS_ROW_BLOCK ? (uint32_t) (mem_round_up(bytes / 128 + 1) / QC_PAGE_SIZE) : 0;
+	return class == QC_CLASS_ROW_BLOCK ? (uint32_t) (mem_round_up(ceiling / 128 + 1) / QC_PAGE_SIZE) : 0;
 }
 
 /* Return the bytes of all pages beyond the budgets. */
 static uint64_t
-mem_own_bytes(uint64_t state_bytes)
+mem_own_bytes(uint64_t state_bytes, uint64_t ceiling)
 {
-	return ((uint64_t) mem_own_pages(state_bytes, QC_CLASS_ROW_BLOCK) + mem_own_pages(state_bytes, QC_CLASS_QUEUE) +
-			mem_own_pages(state_bytes, QC_CLASS_REASON_TEXT)) * QC_PAGE_SIZE;
+	return ((uint64_t) mem_own_pages(state_bytes, ceiling, QC_CLASS_ROW_BLOCK) + mem_own_pages(state_bytes, ceiling, QC_CLASS_QUEUE) +
+			mem_own_pages(state_bytes, ceiling, QC_CLASS_REASON_TEXT)) * QC_PAGE_SIZE;
 }
 
 uint32_t
 qc_mem_own_objects(const QcMem *mem, QcClass class)
 {
-	return mem_own_pages(mem->total[QC_BUDGET_STATE], class) * class_info[class].per_page;
+	return mem_own_pages(mem->initial, mem->ceiling, class) * class_info[class].per_page;
 }
 
 /* Return how many more pages the class can take before its budget pays for them. */
 static uint32_t
 mem_own_pages_left(const QcMem *mem, QcClass class)
 {
-	uint32_t	own = mem_own_pages(mem->total[QC_BUDGET_STATE], class);
+	uint32_t	own = mem_own_pages(mem->initial, mem->ceiling, class);
 	uint32_t	taken = class == QC_CLASS_QUEUE || class == QC_CLASS_GROUP ?
 		mem->pools[QC_CLASS_QUEUE].npages + mem->pools[QC_CLASS_GROUP].npages : mem->pools[class].npages;
 
@@ -99,44 +101,57 @@ mem_page_table_bytes(uint64_t fixed, uint64_t pages)
 	return (n + 2 * n * sizeof(QcPage) / QC_PAGE_SIZE) * sizeof(QcPage);
 }
 
-uint64_t
-qc_mem_block_size(uint64_t fixed, const uint64_t budgets[QC_BUDGET_COUNT])
+static uint64_t
+mem_ceiling_for(const uint64_t budgets[QC_BUDGET_COUNT], uint64_t ceiling)
 {
-	uint64_t	pages = mem_own_bytes(budgets[QC_BUDGET_STATE]);
+	return mem_round_up(ceiling > budgets[QC_BUDGET_STATE] ? ceiling : budgets[QC_BUDGET_STATE]);
+}
 
-	for (int i = 0; i < QC_BUDGET_COUNT; i++)
-		pages += mem_round_up(budgets[i]);
+/* Return the bytes of all pages that can ever be given out. */
+static uint64_t
+mem_all_pages_bytes(const uint64_t budgets[QC_BUDGET_COUNT], uint64_t ceiling)
+{
+	uint64_t	state = mem_ceiling_for(budgets, ceiling);
+
+	return state + mem_own_bytes(budgets[QC_BUDGET_STATE], state) + mem_round_up(budgets[QC_BUDGET_INDEX]) + mem_round_up(budgets[QC_BUDGET_DEDUP]);
+}
+
+uint64_t
+qc_mem_block_size(uint64_t fixed, const uint64_t budgets[QC_BUDGET_COUNT], uint64_t ceiling)
+{
+	uint64_t	pages = mem_all_pages_bytes(budgets, ceiling);
+
 	return mem_round_up(fixed + mem_page_table_bytes(fixed, pages)) + pages;
 }
 
-void
-qc_mem_init(QcMem *mem, uint64_t size, uint64_t fixed, const uint64_t budgets[QC_BUDGET_COUNT])
+/* Return the reserve of a state budget. Recovery may need a page more in each class, because objects lie in other pages than they did. */
+static uint64_t
+mem_spare_for(uint64_t state_bytes)
 {
-	uint64_t	state_bytes = budgets[QC_BUDGET_STATE];
-	uint64_t	pages = mem_own_bytes(budgets[QC_BUDGET_STATE]);
+	uint64_t	spare = mem_round_up(state_bytes / 16);
 
-	assert(size >= qc_mem_block_size(fixed, budgets));
+	if (spare < SPARE_MIN)
+		spare = SPARE_MIN;
+	return spare > state_bytes / 4 ? mem_round_up(state_bytes / 4) : spare;
+}
+
+void
+qc_mem_init(QcMem *mem, uint64_t size, uint64_t fixed, const uint64_t budgets[QC_BUDGET_COUNT], uint64_t ceiling)
+{
+	assert(size >= qc_mem_block_size(fixed, budgets, ceiling));
 	assert(size / QC_REF_UNIT <= UINT32_MAX);
 	memset(mem, 0, sizeof(*mem));
 	mem->size = size;
 	for (int i = 0; i < QC_BUDGET_COUNT; i++)
-	{
 		mem->total[i] = mem->left[i] = mem_round_up(budgets[i]);
-		pages += mem->left[i];
-	}
+	mem->initial = mem->total[QC_BUDGET_STATE];
+	mem->ceiling = mem_ceiling_for(budgets, ceiling);
+	mem->spare = mem_spare_for(budgets[QC_BUDGET_STATE]);
 	mem->pages = (fixed + QC_REF_UNIT - 1) / QC_REF_UNIT * QC_REF_UNIT;
-	mem->next_page = mem_round_up(fixed + mem_page_table_bytes(fixed, pages));
-	memset((uint8_t *) mem + mem->pages, 0, mem_page_table_bytes(fixed, pages) - QC_REF_UNIT);
+	mem->first_page = mem->next_page = mem_round_up(fixed + mem_page_table_bytes(fixed, mem_all_pages_bytes(budgets, ceiling)));
 
-	/*
-	 * Recovery may need a page more in each class, because objects lie in other pages than they
-	 * did.
-	 */
-	mem->spare = mem_round_up(state_bytes / 16);
-	if (mem->spare < SPARE_MIN)
-		mem->spare = SPARE_MIN;
-	if (mem->spare > state_bytes / 4)
-		mem->spare = mem_round_up(state_bytes / 4);
+	/* The other descriptors are set when their pages are given out. */
+	memset((uint8_t *) mem + mem->pages, 0, mem->first_page / QC_PAGE_SIZE * sizeof(QcPage));
 }
 
 static QcPage *
@@ -267,6 +282,88 @@ mem_bytes_lacking(const QcMem *mem, QcClass class, uint32_t n)
 	return pages > own ? (pages - own) * QC_PAGE_SIZE : 0;
 }
 
+static uint64_t
+mem_smaller(uint64_t a, uint64_t b)
+{
+	return a < b ? a : b;
+}
+
+/* Estimate the bytes of the partitions that flights keep resident, from the average size of a partition. */
+static uint64_t
+mem_busy_partition_bytes(const QcMem *mem)
+{
+	uint64_t	partitions = mem->pools[QC_CLASS_PARTITION].nused;
+	uint64_t	bytes = partitions * QC_BYTES_PARTITION + (uint64_t) mem->pools[QC_CLASS_CURSOR].nused * QC_BYTES_CURSOR;
+
+	for (int i = QC_CLASS_NAME32; i <= QC_CLASS_NAME256; i++)
+		bytes += (uint64_t) mem->pools[i].nused * class_info[i].bytes;
+	return mem->nbusy_cursors >= partitions ? bytes : bytes / partitions * mem->nbusy_cursors;
+}
+
+uint64_t
+qc_mem_waiting(const QcMem *mem)
+{
+	const QcPool *pools = mem->pools;
+	uint64_t	flights = pools[QC_CLASS_FLIGHT].nused;
+	uint64_t	delayed = pools[QC_CLASS_SIDE_ITEM].nused;
+	uint64_t	bytes = flights * (QC_BYTES_FLIGHT + QC_ANSWER_BYTES) + delayed * (QC_BYTES_SIDE_ITEM + QC_BYTES_TIMER);
+
+	bytes += (uint64_t) pools[QC_CLASS_REASON].nused * QC_BYTES_REASON + (uint64_t) pools[QC_CLASS_REASON_USE].nused * QC_BYTES_REASON_USE;
+
+	/*
+	 * A message may have a lease, a gap beside it and a lock. Any further objects of these classes
+	 * serve other work.
+	 */
+	bytes += mem_smaller(pools[QC_CLASS_LEASE].nused, flights) * (QC_BYTES_LEASE + QC_BYTES_TIMER);
+	bytes += mem_smaller(pools[QC_CLASS_PENDING].nused, 2 * (flights + delayed)) * QC_BYTES_PENDING;
+	return bytes + mem_busy_partition_bytes(mem);
+}
+
+/* Raise the state budget to these bytes, as far as the ceiling allows. */
+static void
+mem_raise_budget(QcMem *mem, uint64_t bytes)
+{
+	uint64_t	total = mem_smaller(mem_round_up(bytes), mem->ceiling);
+
+	if (total <= mem->total[QC_BUDGET_STATE])
+		return;
+	mem->left[QC_BUDGET_STATE] += total - mem->total[QC_BUDGET_STATE];
+	mem->total[QC_BUDGET_STATE] = total;
+	mem->spare = mem_spare_for(total);
+}
+
+/*
+ * Return the budget that objects of so many bytes call for. The reserve and eviction keep nearly a third
+ * of a budget free. So growth by this much leaves idle partitions the room that they had, and no more.
+ */
+static uint64_t
+mem_budget_for(uint64_t bytes)
+{
+	return bytes / 2 * 3;
+}
+
+void
+qc_mem_grow(QcMem *mem, uint64_t more)
+{
+	uint64_t	step = mem->initial / GROWTH_STEPS;
+
+	if (mem->total[QC_BUDGET_STATE] < mem->ceiling)
+		mem_raise_budget(mem, mem->initial + mem_budget_for(qc_mem_waiting(mem) + more) / step * step);
+}
+
+void
+qc_mem_loaded(QcMem *mem)
+{
+	if (mem->total[QC_BUDGET_STATE] > mem->initial)
+		mem_raise_budget(mem, mem_budget_for(mem->total[QC_BUDGET_STATE] - mem->left[QC_BUDGET_STATE]));
+}
+
+int64_t
+qc_mem_growth_left(const QcMem *mem)
+{
+	return mem->total[QC_BUDGET_STATE] == mem->ceiling ? 0 : (int64_t) (mem->ceiling - mem_spare_for(mem->ceiling)) - qc_mem_usable(mem);
+}
+
 /* Add the pages for n objects that are not credited, or return false and add none. */
 static bool
 mem_provide(QcMem *mem, QcClass class, uint32_t n, QcUrgency urgency)
@@ -275,6 +372,17 @@ mem_provide(QcMem *mem, QcClass class, uint32_t n, QcUrgency urgency)
 	QcBudget	budget = class_info[class].budget;
 	uint64_t	bytes = mem_bytes_lacking(mem, class, n);
 
+	if (bytes > 0 && budget == QC_BUDGET_STATE)
+	{
+		qc_mem_grow(mem, 0);
+
+		/*
+		 * A load or a replay may need more than its waiting work explains: partitions are loaded
+		 * before their flights, and the primary's budget may have grown for work that is over.
+		 */
+		if (urgency == QC_URGENCY_REPLAYS && mem->left[budget] < bytes)
+			mem_raise_budget(mem, mem_budget_for(mem->total[budget] + bytes));
+	}
 	if (bytes > 0 && mem->left[budget] < bytes + (budget == QC_BUDGET_STATE ? mem_bytes_reserved(mem, urgency) : 0))
 		return false;
 	while (pool->nfree - pool->ncredited < n)
@@ -442,7 +550,7 @@ qc_mem_is(const QcMem *mem, QcClass class, QcRef ref)
 {
 	const QcPage *page = mem_page_at(mem, mem_page_of(ref));
 
-	return ref != 0 && page->class == class &&
+	return ref != 0 && (uint64_t) ref * QC_REF_UNIT < mem->next_page && page->class == class &&
 		(uint64_t) ref * QC_REF_UNIT % QC_PAGE_SIZE < (uint64_t) page->nused_ever * class_info[class].bytes;
 }
 
@@ -522,5 +630,5 @@ qc_mem_usage(const QcMem *mem, QcBudget budget, uint64_t *used, uint64_t *limit)
 		given += ((uint64_t) mem->pools[i].nused + mem->pools[i].nfree) * class_info[i].bytes;
 	}
 	*used = in_use;
-	*limit = given + mem->left[budget];
+	*limit = given + mem->left[budget] + (budget == QC_BUDGET_STATE ? mem->ceiling - mem->total[budget] : 0);
 }

@@ -10,6 +10,9 @@
  * a few objects that stay pin little. A ref that may be stale must be checked with qc_mem_is. Index
  * entries and dedup ids have budgets of their own, so their pages never change class.
  *
+ * The state budget grows with waiting work, up to a ceiling for which the block is laid out. Pages that
+ * were never given out are not touched, so they take no memory. Growth is not logged, and never undone.
+ *
  * A full budget must be reported before anything is logged (doc/protocol.md, C2). A step that must
  * not fail takes a credit beforehand with qc_mem_credit. The caller holds the state lock.
  */
@@ -43,7 +46,7 @@ typedef uint32_t QcRef;
 	CLASS(FLIGHT, 64, STATE) \
 	CLASS(TIMER, 32, STATE) \
 	CLASS(QUEUE, 816, STATE) \
-	CLASS(GROUP, 320, STATE) \
+	CLASS(GROUP, 336, STATE) \
 	CLASS(PARTITION, 192, STATE) \
 	CLASS(CURSOR, 112, STATE) \
 	CLASS(SIDE_ITEM, 64, STATE) \
@@ -125,22 +128,38 @@ typedef struct QcMem
 	uint32_t	lists[QC_CLASS_COUNT][QC_PAGE_LISTS];	/* the first page of each list */
 	uint32_t	returned[QC_BUDGET_COUNT];	/* the first page that no class has any more */
 	uint32_t	nretry_timers;	/* timers that lie in the room for answers */
-	uint64_t	size;			/* of the whole block */
+	uint32_t	nbusy_cursors;	/* cursors with flights, whose partitions cannot sleep */
+	uint64_t	size;			/* of the block, up to the end of the pages */
 	uint64_t	pages;			/* byte offset of the QcPage of the block's first bytes */
+	uint64_t	first_page;		/* byte offset of the first page */
 	uint64_t	next_page;		/* byte offset of the first page not given out */
 	uint64_t	total[QC_BUDGET_COUNT]; /* bytes of each budget */
 	uint64_t	left[QC_BUDGET_COUNT];	/* bytes that may still be given to classes */
+	uint64_t	initial;		/* the state budget begins with so many bytes */
+	uint64_t	ceiling;		/* ... and may grow to so many */
 	uint64_t	spare;			/* of the state budget: not for credits, so that recovery finds
 								 * room for what was live */
 	QcHold	   *hold;			/* set in the shared state of a debug build, otherwise NULL */
 } QcMem;
 
-/* Bytes of block needed for these budgets when `fixed` bytes stand before the first page. */
-extern uint64_t qc_mem_block_size(uint64_t fixed, const uint64_t budgets[QC_BUDGET_COUNT]);
+/* Bytes of block needed for these budgets when `fixed` bytes stand before the first page. With a ceiling of 0, nothing grows. */
+extern uint64_t qc_mem_block_size(uint64_t fixed, const uint64_t budgets[QC_BUDGET_COUNT], uint64_t ceiling);
 
 /* Lay out the pools; pages begin after `fixed` bytes. */
 extern void qc_mem_init(QcMem *mem, uint64_t size, uint64_t fixed,
-						const uint64_t budgets[QC_BUDGET_COUNT]);
+						const uint64_t budgets[QC_BUDGET_COUNT], uint64_t ceiling);
+
+/* Estimate the bytes of waiting work: flights and delayed messages, and the objects that they keep in memory. */
+extern uint64_t qc_mem_waiting(const QcMem *mem);
+
+/* Let the state budget follow the waiting work, as if there were `more` bytes of it. Credits do this by themselves. */
+extern void qc_mem_grow(QcMem *mem, uint64_t more);
+
+/* After a load that has made the budget grow, add room to work in, whatever the objects are. */
+extern void qc_mem_loaded(QcMem *mem);
+
+/* Return the bytes that growth can still add to the headroom. */
+extern int64_t qc_mem_growth_left(const QcMem *mem);
 
 /*
  * How much of the reserve (QcMem.spare) a credit must leave free, in sixteenths. Work that adds to
@@ -221,7 +240,7 @@ extern QcClass qc_mem_name_class(size_t len);
 /* Bytes of the object for such a name. */
 extern uint32_t qc_mem_name_bytes(size_t len);
 
-/* Bytes of a budget in use by live objects and its whole size. */
+/* Bytes of a budget in use by live objects and the size that it can reach. */
 extern void qc_mem_usage(const QcMem *mem, QcBudget budget, uint64_t *used, uint64_t *limit);
 
 /*

@@ -7,6 +7,8 @@
 #include <stddef.h>
 #include <string.h>
 
+#include "core/state/table.h"
+
 #define PIECE_BYTES		(QC_BYTES_REASON_TEXT - 16)
 #define CROWDED_DIVISOR 3		/* of the buffer; as much again may be on its way into the store */
 #define FREE_DIVISOR	10		/* of the usable memory: references leave it to the queues' work */
@@ -146,6 +148,18 @@ qc_reasons_crowded(const QcState *st)
 
 /* ---- references ---- */
 
+static uint64_t
+reason_key_hash(const QcState *st, QcRef ref)
+{
+	return QC_AT(st, QcReason, ref)->key;
+}
+
+static uint64_t
+reason_flight_hash(const QcState *st, QcRef ref)
+{
+	return qc_hash_id(QC_AT(st, QcReasonUse, ref)->flight);
+}
+
 /* Enter a new object into the table, with one pin. Returns NULL if the ref is 0. */
 static QcReason *
 reason_enter(QcState *st, QcRef ref, uint64_t key)
@@ -157,6 +171,7 @@ reason_enter(QcState *st, QcRef ref, uint64_t key)
 	reason->key = key;
 	reason->pins = 1;
 	qc_table_link(st, &st->reasons.by_key, key, ref, &reason->next);
+	qc_table_widen(st, &st->reasons.by_key, reason_key_hash, offsetof(QcReason, next));
 	return reason;
 }
 
@@ -250,6 +265,7 @@ qc_flight_set_failure(QcState *st, QcFlight *flight, uint8_t cause, QcReason *re
 	use->reason = QC_REF(st, reason);
 	reason->pins++;
 	qc_table_link(st, &st->reasons.by_flight, qc_hash_id(ref), QC_REF(st, use), &use->next);
+	qc_table_widen(st, &st->reasons.by_flight, reason_flight_hash, offsetof(QcReasonUse, next));
 	return true;
 }
 

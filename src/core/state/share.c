@@ -181,7 +181,8 @@ qc_share_would_admit(QcState *st, const QcDemand *demand, int64_t more_free)
 	if (share_allows(&balance, demand->bytes))
 		return true;
 
-	/* Otherwise add up what this queue really holds. */
+	/* Otherwise let the budget follow the waiting work, and add up what this queue really holds. */
+	qc_mem_grow(&st->mem, demand->kind == QC_HOLDS_SIDE_ITEMS || demand->kind == QC_HOLDS_FLIGHTS ? (uint64_t) demand->bytes : 0);
 	balance = share_balance(st, demand);
 	balance.free += more_free;
 
@@ -326,13 +327,23 @@ void
 qc_share_use(QcState *st, const QcQueue *queue, QcShareUse *use)
 {
 	ShareBalance balance = share_worst_balance(st);
+	int64_t		growth = qc_mem_growth_left(&st->mem);
+	int64_t		gaps;
 
 	qc_assert_locked(st);
 	use->total = share_held(st, queue, use->held);
 	use->firm = balance.total = use->total - share_idle(queue, use->held);
+
+	/* As in qc_mem_waiting, two gaps count as a part of each waiting message. */
+	gaps = use->held[QC_HOLDS_GAPS] - 2 * (use->held[QC_HOLDS_FLIGHTS] / QC_SHARE_FLIGHT + (int64_t) queue->delayed) * QC_BYTES_PENDING;
+	use->other = (gaps > 0 ? gaps : 0) + share_throttled(queue);
 	balance.of_kind = balance.usable;
 	use->room = share_most_allowed(&balance, balance.usable);
 	use->full = use->room == 0 ? 1 : (double) use->firm / (double) (use->firm + use->room);
+	balance.usable += growth;
+	balance.free += growth;
+	balance.of_kind = balance.usable;
+	use->ceiling_room = growth == 0 ? use->room : share_most_allowed(&balance, balance.usable);
 }
 
 double

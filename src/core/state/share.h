@@ -107,7 +107,9 @@ typedef struct QcShareUse
 	int64_t		held[QC_HOLDS_COUNT];
 	int64_t		total;
 	int64_t		firm;			/* of the total, what cannot go to sleep */
+	int64_t		other;			/* of that, what does not make the budget grow */
 	int64_t		room;			/* it may take so much more, as the other queues are now */
+	int64_t		ceiling_room;	/* ... and so much once the budget has reached its ceiling */
 	double		full;			/* firm / (firm + room); at 1 it is slowed and refused */
 } QcShareUse;
 

@@ -50,6 +50,8 @@ qc_table_bucket(QcState *st, QcTable *table, uint64_t hash)
 	QcRef	   *buckets = (QcRef *) ((uintptr_t) st + (uintptr_t) table->buckets);
 
 	qc_assert_locked(st);
+	if ((hash & (table->nbuckets - 1)) < table->nmoved)
+		return (QcRef *) ((uintptr_t) st + (uintptr_t) table->wide) + (hash & (table->nwide - 1));
 	return &buckets[hash & (table->nbuckets - 1)];
 }
 

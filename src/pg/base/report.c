@@ -14,13 +14,14 @@
 #include "utils/builtins.h"
 #include "utils/varlena.h"
 
+#include "pg/base/ceiling.h"
 #include "pg/base/device_hints.h"
 #include "pg/base/settings.h"
 
 #include "core/dedup/run_file.h"
 
 const QlogMemorySetting qlog_memory_settings[QLOG_MEMORY_SETTINGS] = {
-	{"qlog.state_memory", &qlog_state_memory},
+	{"qlog.state_memory", &qlog_ceiling.kb},
 	{"qlog.index_memory", &qlog_index_memory},
 	{"qlog.dedup_memory", &qlog_dedup_memory}
 };
@@ -134,6 +135,13 @@ qlog_roomy_state_mb(uint64 enough_kb)
 	return (int) Min((2 * enough_kb + 1023) / 1024, QLOG_STATE_MEMORY_MAX_KB / 1024);
 }
 
+/* A call that is refused below the ceiling needs memory for something else than waiting work. */
+const char *
+qlog_state_setting_for(uint64 enough_kb)
+{
+	return qlog_state_grows() && enough_kb > (uint64) qlog_ceiling.kb ? qlog_ceiling.setting : "qlog.state_memory";
+}
+
 /*
  * Return the advice for QC_FULL, valid until the next call. Most refused requests and starts name a
  * size that is enough (pg/worker/start_memory.h). If the need is unknown, suggest twice the setting.
@@ -141,26 +149,41 @@ qlog_roomy_state_mb(uint64 enough_kb)
 static const char *
 report_hint_memory_full(const QcError *err)
 {
-	static char hint[256];
+	static char hint[384];
 	const QlogMemorySetting *setting = qlog_memory_setting_in(err->text);
 	const char *enough = strstr(err->text, " kB would be enough");
+	bool		is_state = setting != NULL && setting->kb == &qlog_ceiling.kb;
+	const char *name;
 
 	if (enough != NULL)
 	{
+		uint64		kb;
+
 		while (enough > &err->text[0] && isdigit((unsigned char) enough[-1]))
 			enough--;
-		snprintf(hint, sizeof(hint), "Raise \"qlog.state_memory\" to that size, or to %dMB to have room to grow, and restart the server. "
+		kb = strtoull(enough, NULL, 10);
+		snprintf(hint, sizeof(hint), "Raise \"%s\" to that size, or to %dMB to have room to grow, and restart the server.%s "
 				 "Or acknowledge, cancel or purge messages of the largest queue. These calls work even if the memory is full.",
-				 qlog_roomy_state_mb(strtoull(enough, NULL, 10)));
+				 qlog_state_setting_for(kb), qlog_roomy_state_mb(kb), kb > (uint64) qlog_ceiling.kb ? "" : qlog_ceiling_reminder());
 		return hint;
 	}
 	if (setting == NULL)
 		return NULL;
+	name = is_state ? qlog_ceiling.setting : setting->name;
 	if (strstr(err->text, "last ran with") != NULL)
-		snprintf(hint, sizeof(hint), "Set \"%s\" back to that size and restart the server. Nothing is lost.", setting->name);
+		snprintf(hint, sizeof(hint), "Set \"%s\" back to that size and restart the server. Nothing is lost.%s", name,
+				 is_state ? " On a standby or after a restore, the size that qlog_health names on the primary is enough too." : "");
+
+	/*
+	 * The WAL does not tell a standby that its primary has got a higher ceiling since the base
+	 * backup.
+	 */
+	else if (is_state && RecoveryInProgress() && *setting->kb < QLOG_DEFAULT_CEILING_MAX_KB)
+		snprintf(hint, sizeof(hint), "Raise \"%s\" from %d kB to the size that the primary has, and restart the server. "
+				 "%d kB are enough unless the primary is set to more. Nothing is lost.", name, *setting->kb, QLOG_DEFAULT_CEILING_MAX_KB);
 	else
 		snprintf(hint, sizeof(hint), "Raise \"%s\" from %d kB, for example to %lld kB, and restart the server.",
-				 setting->name, *setting->kb, 2LL * *setting->kb);
+				 name, *setting->kb, 2LL * *setting->kb);
 	return hint;
 }
 
@@ -191,6 +214,18 @@ report_with_hint(int level, const QcError *err, const char *what, const char *hi
 			 errmsg("%s", what),
 			 errdetail_internal("%s%s", detail, pg_str_endswith(detail, ".") ? "" : "."),
 			 hint == NULL ? 0 : errhint("%s", hint)));
+}
+
+/* A part has fewer than QLOG_URGENT_CLAIMS messages, and so may use the reserve. */
+void
+qlog_report_changes_too_large(void)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_OUT_OF_MEMORY),
+			 errmsg("could not delete or reschedule messages"),
+			 errdetail("qlog.state_memory is full, or the queue has reached its share of it."),
+			 errhint("Change delivered messages in parts, with a COMMIT after each: add \"AND message_id = ANY (ARRAY(SELECT message_id FROM qlog_messages WHERE ... LIMIT 1000))\". "
+					 "Of other messages, change fewer or only adjacent ones, purge the queue, or raise qlog.state_memory.%s", qlog_ceiling_reminder())));
 }
 
 void

@@ -15,6 +15,9 @@
  */
 extern void qlog_report(int level, const QcError *err, const char *what);
 
+/* Raise 53200 because the deletes and reschedules of a transaction find no state memory. */
+extern _Noreturn void qlog_report_changes_too_large(void);
+
 /* Report a refused start. If it is repairable, the hint points to qlog_repair(NULL). */
 extern void qlog_report_refused(int level, const QcError *err, bool repairable);
 
@@ -28,7 +31,7 @@ extern int	qlog_sqlstate(QcStatus code);
 typedef struct QlogMemorySetting
 {
 	const char *name;
-	const int  *kb;
+	const int  *kb;				/* the most that the part can have */
 } QlogMemorySetting;
 
 #define QLOG_MEMORY_SETTINGS 3
@@ -39,6 +42,9 @@ extern const QlogMemorySetting *qlog_memory_setting_in(const char *text);
 
 /* Return a size for qlog.state_memory, in MB, that has room to grow if so many kB are just enough. */
 extern int	qlog_roomy_state_mb(uint64 enough_kb);
+
+/* Return the setting to raise if a call needs a state memory of so many kB. */
+extern const char *qlog_state_setting_for(uint64 enough_kb);
 
 /* Raise 55000 because the library was not preloaded. Superusers get the statement that adds it. */
 extern void qlog_report_not_preloaded(void);

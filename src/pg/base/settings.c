@@ -66,7 +66,9 @@ int			qlog_shards = 0;
 int			qlog_snapshot_interval = 300;
 int			qlog_sweep_naptime = 60;
 int			qlog_debug_sleep = QC_SLEEP_IF_SHORT;
-int			qlog_state_memory = 256 * MB_IN_KB;
+int			qlog_state_memory = QLOG_STATE_MEMORY_DEFAULT_KB;
+bool		qlog_state_memory_is_set = false;
+int			qlog_max_state_memory = -1;
 int			qlog_trace_max_size = 1024;
 int			qlog_trace_retention = 3 * 24 * 3600;
 int			qlog_sync_method = QLOG_SYNC_AUTO;
@@ -202,6 +204,8 @@ static const IntSetting ints[] = {
 	&qlog_max_message_size, 1, 64 * MB_IN_KB, PGC_SUSET, GUC_UNIT_KB},
 	{"qlog.max_pop_wait", "Longest time that queue_pop() waits, since it holds a snapshot meanwhile.",
 	&qlog_max_pop_wait, 0, 3600 * 1000, PGC_SUSET, GUC_UNIT_MS},
+	{"qlog.max_state_memory", "Size to which qlog.state_memory may grow with waiting work; -1 derives it from the RAM.",
+	&qlog_max_state_memory, -1, QLOG_STATE_MEMORY_MAX_KB, PGC_POSTMASTER, GUC_UNIT_KB},
 	{"qlog.max_transaction_bytes", "Most bytes of messages that one transaction may push.",
 	&qlog_max_transaction_bytes, 64, QLOG_MAX_TRANSACTION_KB, PGC_SUSET, GUC_UNIT_KB},
 	{"qlog.max_waiters", "Most sessions of one database that may wait for messages at a time; -1 means no limit.",
@@ -249,7 +253,7 @@ static bool
 setting_check_state_memory(int *value, void **extra, GucSource source)
 {
 	(void) extra;
-	(void) source;
+	qlog_state_memory_is_set |= source != PGC_S_DEFAULT;
 	*value = Max(*value, 4 * MB_IN_KB);
 	return true;
 }

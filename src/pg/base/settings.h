@@ -8,6 +8,7 @@
 #include "postgres.h"
 
 #define QLOG_STATE_MEMORY_MAX_KB (32 * 1024 * 1024)
+#define QLOG_STATE_MEMORY_DEFAULT_KB (256 * 1024)
 
 #include "core/dir/site.h"
 
@@ -65,6 +66,8 @@ extern int	qlog_snapshot_interval; /* s */
 extern int	qlog_sweep_naptime; /* s */
 extern int	qlog_debug_sleep;	/* QcSleepMode */
 extern int	qlog_state_memory;	/* kB */
+extern bool qlog_state_memory_is_set;	/* valid while the library is preloaded */
+extern int	qlog_max_state_memory;	/* kB, or -1; ceiling.h has the size in force */
 extern int	qlog_trace_max_size;	/* MB */
 extern int	qlog_trace_retention;	/* s */
 extern int	qlog_sync_method;	/* QlogSyncMethod */

@@ -15,6 +15,7 @@
 #include "utils/builtins.h"
 #include "utils/guc.h"
 
+#include "pg/base/ceiling.h"
 #include "pg/catalog/task_flag.h"
 #include "pg/catalog/tasks.h"
 #include "pg/schedule/due.h"
@@ -155,7 +156,7 @@ database_load(QlogPool *database, uint32 changes)
 		ereport(WARNING,
 				(errmsg("qlog: there is no room for %d handlers", left_out),
 				 errdetail("The view qlog_handlers shows them as held."),
-				 errhint("Raise \"qlog.state_memory\" and restart the server.")));
+				 errhint("Raise \"qlog.state_memory\" and restart the server.%s", qlog_ceiling_reminder())));
 	database->overflows = left_out > 0;
 }
 

@@ -439,6 +439,17 @@ health_judge_backups(Health *health)
 		qlog_health_add(health, SEVERITY_WARNING, "backups_fail", psprintf(QLOG_LOST_FOUND_DETAIL, closed), QLOG_LOST_FOUND_HINT);
 }
 
+/* A smaller machine has a lower default ceiling, so a standby or a restore may need the setting. */
+static void
+health_judge_growth(Health *health)
+{
+	int			mb = (int) ((qlog_memory_for_copies() / 1024 + 1023) / 1024);
+
+	if (mb > 0)
+		qlog_health_add(health, SEVERITY_INFO, "copies_need_memory", psprintf("A standby or a restore needs a state memory of up to %d MB.", mb),
+						psprintf("On a smaller machine, set qlog.max_state_memory to at least %dMB. qlog_check_setup() shows the ceiling of each server.", mb));
+}
+
 static void
 health_judge_server(Health *health)
 {
@@ -458,7 +469,10 @@ health_judge_server(Health *health)
 						"Read qlog_damage and check the disk. qlog_repair() lists the affected messages.");
 	qlog_visit_server_limits(health_judge_limit, health);
 	if (!RecoveryInProgress())
+	{
 		health_judge_slots(health);
+		health_judge_growth(health);
+	}
 	if (dropped > 0)
 		qlog_health_add(health, SEVERITY_INFO, "traces_dropped", psprintf("The traces lack %s.", qlog_health_count(dropped, "event")),
 						"No message is affected. A higher trace_every records fewer events.");

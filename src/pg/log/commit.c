@@ -85,6 +85,18 @@ commit_refuse_if_full(const QcPlan *plan)
 			 errhint("Raise qlog.checkpoint_max_size, or make room on the file system of qlog.data_directory.")));
 }
 
+/* Does the entry delete or reschedule messages, and push none? */
+static bool
+commit_only_changes_messages(const QcPlan *plan)
+{
+	for (uint32 i = 0; plan->ordered && plan->nappends == 0 && i < plan->neffects; i++)
+	{
+		if (plan->effects[i].kind == QC_EFFECT_FINISH || plan->effects[i].kind == QC_EFFECT_WITHDRAW)
+			return true;
+	}
+	return false;
+}
+
 /*
  * An entry that was to be referenced is carried instead if it travels, or if a base backup is running.
  */
@@ -103,6 +115,8 @@ qlog_commit_in_wal(QcPlan *plan)
 		qc_plan_carry(plan);
 		(void) commit_append(plan, NULL, NULL, &err);
 	}
+	if (plan->seq == 0 && err.code == QC_FULL && commit_only_changes_messages(plan))
+		qlog_report_changes_too_large();
 	if (plan->seq == 0)
 		qlog_report(ERROR, &err, "could not commit queue work");
 }
@@ -169,11 +183,11 @@ commit_free_ahead(const QcPlan *plan)
 {
 	QcOrderAhead ahead = {0};
 
-	qlog_prefault_state(QC_WALK_SLICE);
 	for (;;)
 	{
 		bool		more;
 
+		qlog_prefault_state(QC_WALK_SLICE);
 		qlog_lock_state();
 		more = qc_order_ahead(qlog_state, QC_AT(qlog_state, QcUnsettled, plan->unsettled), XactLastCommitEnd,
 							  &ahead, QC_WALK_SLICE);

@@ -188,7 +188,7 @@ copies_add_holder(QlogCopy *copy, const QcPartition *partition, const QcSideItem
 	flight = progress.cursor == NULL ? NULL : qc_cursor_flight(qlog_state, progress.cursor, copy->loc.position);
 
 	/* A seek or a purge has not reached this cursor yet, and will end the flight. */
-	if (flight != NULL && progress.stale && flight->state != QC_FLIGHT_LEASED)
+	if (flight != NULL && progress.stale && !qc_flight_outlives_purge(flight))
 		flight = NULL;
 
 	/*

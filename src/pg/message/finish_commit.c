@@ -152,13 +152,13 @@ finish_gap_demand(const Finisher *f, const QcPartition *partition)
 	return (QcDemand) {QC_AT(qlog_state, QcQueue, partition->queue), NULL, QC_HOLDS_GAPS, (f->gaps + 1) * QC_BYTES_PENDING};
 }
 
-/* Is there room for the range of a new step? One that joins no other stays, and so counts against the queue's share. */
+/* Is there room for the range of a new step? One that joins no other stays, and so counts against the queue's share, unless it replaces a flight. */
 static bool
-finish_admit_range(Finisher *f, const QcPartition *partition, uint64 position)
+finish_admit_range(Finisher *f, const QcPartition *partition, uint64 position, bool frees_flight)
 {
 	QcDemand	demand = finish_gap_demand(f, partition);
 
-	if (qc_range_covered(qlog_state, partition, position - (position > 0), position + 2) > 0)
+	if (frees_flight || qc_range_covered(qlog_state, partition, position - (position > 0), position + 2) > 0)
 		return true;
 	if (!qc_share_admits(qlog_state, &demand))
 		return false;
@@ -228,7 +228,7 @@ finish_remove_message(Finisher *f, const QlogFinish *request, QcPartition *parti
 
 	for (uint32 i = 0; i < found->n; i++)
 		weight += found->holders[i].flight != NULL ? 2 : 0;
-	if (!delayed && !finish_joins_step(f, request, effect, weight) && !finish_admit_range(f, partition, position))
+	if (!delayed && !finish_joins_step(f, request, effect, weight) && !finish_admit_range(f, partition, position, found->delivered))
 		return false;
 	finish_add_step(f, request, effect, weight);
 	for (uint32 i = 0; i < found->n && !delayed; i++)
@@ -410,7 +410,7 @@ finish_heed(Verdict verdict)
 	if (verdict == VERDICT_SPLIT)
 		qlog_stage_refuse_split();
 	if (verdict == VERDICT_FULL)
-		qlog_claims_refuse_full();
+		qlog_report_changes_too_large();
 	if (verdict == VERDICT_UNPLACED)
 		ereport(ERROR,
 				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),

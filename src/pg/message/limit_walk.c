@@ -9,6 +9,7 @@
 #include "miscadmin.h"
 #include "utils/builtins.h"
 
+#include "pg/base/ceiling.h"
 #include "pg/base/settings.h"
 #include "pg/base/times.h"
 #include "pg/catalog/acl.h"
@@ -21,6 +22,8 @@
 #include "core/state/dedup.h"
 #include "core/state/share.h"
 #include "core/state/wait.h"
+
+#define TIGHT_RATIO 0.5			/* of the room for other objects than waiting work */
 
 /* A walk, and the queue or server that it has reached. */
 typedef struct LimitWalk
@@ -36,6 +39,7 @@ typedef struct QueueUse
 	QcQueue		queue;
 	QlogStatName name;
 	QcShareUse	memory;
+	bool		may_grow;		/* the budget is below its ceiling */
 	bool		starved;		/* the pops of a group are held back for lack of memory */
 	uint64		bytes;			/* that max_bytes counts */
 	uint64		unread_bytes;	/* of the slowest group */
@@ -53,11 +57,44 @@ limit_visit(LimitWalk *walk, QlogResource resource, int64 used, int64 capacity, 
 
 	limit.resource = resource;
 	limit.name = texts[resource][0];
-	limit.hint = texts[resource][1];
+	limit.hint = limit.hint != NULL ? limit.hint : texts[resource][1];
 	limit.used = used;
 	limit.capacity = capacity;
 	limit.ratio = in_force || used >= capacity ? 1 : (double) used / (double) capacity;
 	walk->visit(walk->context, &limit);
+}
+
+/* The use of the state memory, by the server or by a queue. */
+typedef struct MemoryUse
+{
+	int64		used;
+	int64		ceiling_room;	/* what can be added to it at most */
+	int64		other;			/* the part of `used` that is no waiting work */
+	int64		room;			/* what can be added without growth */
+	bool		may_grow;
+	bool		in_force;
+} MemoryUse;
+
+/*
+ * Visit the state memory. Its capacity is that of the ceiling. But the budget grows only for waiting work,
+ * so if other objects are about to fill it, these are shown with the room that they have.
+ */
+static void
+limit_visit_memory(LimitWalk walk, QlogResource resource, MemoryUse use)
+{
+	double		of_ceiling = (double) use.used / (double) Max(use.used + use.ceiling_room, 1);
+	double		of_budget = (double) use.other / (double) Max(use.other + use.room, 1);
+
+	if (use.may_grow && of_budget > Max(of_ceiling, TIGHT_RATIO))
+	{
+		walk.limit.hint = "Raise qlog.state_memory, on the standbys first. Set qlog.max_state_memory too, so that the memory can still grow.";
+		limit_visit(&walk, resource, use.other, use.other + use.room, use.in_force);
+		return;
+	}
+	if (qlog_state_grows())
+		walk.limit.hint = resource == QLOG_RESOURCE_STATE_MEMORY ? "Raise qlog.max_state_memory, on the standbys first." :
+			"Raise qlog.max_state_memory, or end leases, retries or delayed messages of that queue.";
+	limit_visit(&walk, resource, use.used, use.used + use.ceiling_room, use.in_force && !use.may_grow);
 }
 
 /* ---- queues ---- */
@@ -90,6 +127,7 @@ limit_copy_queue(uint64 id, QueueUse *use)
 	if (queue != NULL)
 	{
 		use->queue = *queue;
+		use->may_grow = qc_mem_growth_left(&qlog_state->mem) > 0;
 		use->starved = false;
 		use->leased = 0;
 		use->bytes = qc_volume_queue(qlog_state, queue);
@@ -129,9 +167,12 @@ limit_visit_queue(LimitWalk *walk, const QueueUse *use)
 {
 	const QcQueue *queue = &use->queue;
 	const int64 *option = queue->options.value;
+	const QcShareUse *share = &use->memory;
+	MemoryUse	memory = {.used = share->firm, .ceiling_room = share->ceiling_room, .other = share->other, .room = share->room,
+		.may_grow = use->may_grow, .in_force = use->starved};
 
 	walk->limit = (QlogLimit) {.queue = queue->id, .database = queue->database, .queue_name = &use->name};
-	limit_visit(walk, QLOG_RESOURCE_MEMORY, use->memory.firm, use->memory.firm + use->memory.room, use->starved);
+	limit_visit_memory(*walk, QLOG_RESOURCE_MEMORY, memory);
 	limit_visit(walk, QLOG_RESOURCE_LEASES, use->leased, qlog_state->max_leased, false);
 	limit_visit(walk, QLOG_RESOURCE_CONSUMER_GROUPS, queue->ngroups, QC_GROUPS_MAX, false);
 	limit_visit(walk, QLOG_RESOURCE_GRANTS, queue->ngrants, QLOG_GRANTS_MAX, false);
@@ -177,6 +218,9 @@ limit_visit_state_memory(LimitWalk *walk)
 	int64		idle = 0;
 	int64		usable;
 	int64		headroom;
+	int64		growth;
+	int64		waiting;
+	int64		used;
 
 	for (uint32 i = 0; i < n; i++)
 	{
@@ -188,8 +232,33 @@ limit_visit_state_memory(LimitWalk *walk)
 	qlog_lock_state_shared();
 	usable = qc_mem_usable(&qlog_state->mem);
 	headroom = qc_mem_headroom(&qlog_state->mem);
+	growth = qc_mem_growth_left(&qlog_state->mem);
+	waiting = (int64) qc_mem_waiting(&qlog_state->mem);
 	qlog_unlock_state();
-	limit_visit(walk, QLOG_RESOURCE_STATE_MEMORY, Max(usable - headroom - idle, 0), usable, headroom <= 0);
+	used = Max(usable - headroom - idle, 0);
+	limit_visit_memory(*walk, QLOG_RESOURCE_STATE_MEMORY,
+					   (MemoryUse) {used, usable + growth - used, Max(used - waiting, 0), usable - used, growth > 0, headroom <= 0});
+}
+
+/* A state fits into the budget under which it grew. */
+uint64
+qlog_memory_for_copies(void)
+{
+	const QcMem *mem = &qlog_state->mem;
+	uint64		bytes = 0;
+	uint64		least;
+
+	qlog_lock_state_shared();
+	least = Min(mem->initial, (uint64) QLOG_STATE_MEMORY_DEFAULT_KB * 1024);
+
+	/*
+	 * A copy may have to load all pages in use. After a promotion, its queues stop at three
+	 * quarters.
+	 */
+	if (mem->total[QC_BUDGET_STATE] - mem->left[QC_BUDGET_STATE] > least / 16 * 15 || qc_mem_waiting(mem) > least / 4 * 3)
+		bytes = mem->total[QC_BUDGET_STATE];
+	qlog_unlock_state();
+	return qlog_state_grows() && bytes > least ? bytes : 0;
 }
 
 /* Dedup ids beyond the capacity of their filter make pushes slower. */

@@ -60,4 +60,7 @@ extern void qlog_visit_queue_limits(Oid database, QlogLimitVisitor visit, void *
 /* Likewise for the resources of the server. This looks at the queues of all databases. */
 extern void qlog_visit_server_limits(QlogLimitVisitor visit, void *context);
 
+/* Return a ceiling that is enough for a standby or a restore, or 0 if they need no growth. Takes the state lock in shared mode. */
+extern uint64 qlog_memory_for_copies(void);
+
 #endif							/* QLOG_MESSAGE_LIMIT_WALK_H */

@@ -7,6 +7,7 @@
 #include "access/xact.h"
 #include "storage/procarray.h"
 
+#include "pg/base/report.h"
 #include "pg/base/stop.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/namelock.h"
@@ -207,7 +208,7 @@ qlog_lock_copy(const QlogQueue *queue, QlogName name, QlogCopy *copy, uint64 gro
 				qlog_refuse_concurrent_change();
 				return QLOG_LOCK_GONE;
 			case ATTEMPT_NO_MEMORY:
-				qlog_claims_refuse_full();
+				qlog_report_changes_too_large();
 			case ATTEMPT_LETTER:
 				has_side = qlog_lock_side_shared(copy->loc.partition, policy == LockWaitBlock);
 				if (!has_side && !lock_may_wait(name, policy))

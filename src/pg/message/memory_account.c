@@ -13,6 +13,7 @@
 #include "miscadmin.h"
 #include "utils/memutils.h"
 
+#include "pg/base/ceiling.h"
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
 #include "pg/shared/shmem.h"
@@ -358,7 +359,7 @@ account_refuse_partitions(const QcForecast *forecast)
 			 errmsg("transaction pushes to too many partitions"),
 			 errdetail("They must all be in memory at COMMIT, and qlog.state_memory is full with " INT64_FORMAT " of them.",
 					   forecast->partitions - 1),
-			 errhint("Commit more often, use fewer partitions, or raise \"qlog.state_memory\" and restart the server.")));
+			 errhint("Commit more often, use fewer partitions, or raise \"qlog.state_memory\" and restart the server.%s", qlog_ceiling_reminder())));
 }
 
 /*

@@ -6,6 +6,7 @@
 
 #include "pg/shared/shmem.h"
 
+#include "core/delivery/flight.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/standing.h"
 
@@ -15,7 +16,7 @@ qlog_progress_flight(const QlogGroupProgress *progress, QcRef ref)
 	const QcFlight *flight = QC_AT(qlog_state, QcFlight, ref);
 
 	qc_assert_locked(qlog_state);
-	while (flight != NULL && progress->stale && flight->state != QC_FLIGHT_LEASED)
+	while (flight != NULL && progress->stale && !qc_flight_outlives_purge(flight))
 		flight = QC_AT(qlog_state, QcFlight, flight->of_cursor.next);
 	return flight;
 }

@@ -13,7 +13,7 @@
 typedef struct QlogGroupProgress
 {
 	const QcCursor *cursor;		/* NULL if nothing is in flight */
-	bool		stale;			/* after a purge, only leased flights count */
+	bool		stale;			/* after a purge, only leased and dormant flights count */
 	uint64		first;			/* lowest position to be done */
 	uint64		fetch;			/* from here on nothing has been delivered */
 	bool		by_time;		/* only messages pushed at `time` or later are to be done */

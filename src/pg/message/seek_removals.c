@@ -78,7 +78,7 @@ seek_meets_flight(const SeekWalk *walk, const QcPartition *partition, const QcFl
 {
 	if (flight->lease != 0)
 		return true;
-	if (qc_partition_stale(qlog_state, partition))
+	if (qc_partition_stale(qlog_state, partition) && !qc_flight_outlives_purge(flight))
 		return false;
 	return !purges || qc_flight_postponed(flight, walk->now);
 }

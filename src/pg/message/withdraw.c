@@ -4,6 +4,7 @@
  */
 #include "pg/message/withdraw.h"
 
+#include "pg/base/report.h"
 #include "pg/base/times.h"
 #include "pg/files/sleepers.h"
 #include "pg/log/dedup_files.h"
@@ -97,7 +98,8 @@ qlog_withdraw_finished(const QlogQueue *queue, const QlogCopy *deleted)
 	{
 		const QlogCopy *copy = list_nth(copies, i);
 		QlogFinish	request = {.queue = queue->id, .partition = copy->loc.partition, .position = copy->loc.position,
-			.due = QLOG_DELETE, .group = QLOG_ALL_GROUPS, .command = InvalidCommandId, .whole = true, .withdraws = true};
+			.due = QLOG_DELETE, .group = QLOG_ALL_GROUPS, .command = InvalidCommandId, .whole = true, .withdraws = true,
+			.frees_flight = deleted->delivered};
 
 		/* A copy of another queue has no target, and one with a request is removed by that. */
 		if (!copy->dedup || copy->side != QC_SIDE_NONE || copy->target == 0 ||
@@ -137,8 +139,8 @@ qlog_withdraw_add(QlogWithdrawals *all, const QlogFinish *request)
 	QcWithdrawItem *last = all->n == 0 ? NULL : &all->items[all->n - 1];
 	bool		continues = last != NULL && last->partition == request->partition && last->first + last->count == request->position;
 
-	if (!continues && !withdraw_admits_range(all, request))
-		qlog_claims_refuse_full();
+	if (!continues && !request->frees_flight && !withdraw_admits_range(all, request))
+		qlog_report_changes_too_large();
 	if (all->queue != request->queue || all->n == QLOG_WITHDRAW_ITEMS || all->weight + ITEM_WEIGHT + POSITION_WEIGHT > EFFECT_WEIGHT)
 		qlog_withdraw_stage(all);
 	if (!continues || all->n == 0)

@@ -11,6 +11,7 @@
 #include "fmgr.h"
 #include "miscadmin.h"
 
+#include "pg/base/ceiling.h"
 #include "pg/base/settings.h"
 #include "pg/catalog/hooks.h"
 #include "pg/catalog/publication.h"
@@ -45,6 +46,7 @@ _PG_init(void)
 	qlog_settings_init();
 	if (!process_shared_preload_libraries_in_progress)
 		return;
+	qlog_ceiling_choose();
 	qlog_shmem_init();
 	qlog_rmgr_init();
 	qlog_events_init();

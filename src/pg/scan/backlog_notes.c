@@ -11,6 +11,7 @@
 #include "pg/log/flush.h"
 #include "pg/message/group.h"
 #include "pg/message/progress.h"
+#include "pg/scan/ready_skip.h"
 #include "pg/shared/shmem.h"
 
 #include "core/base/search.h"
@@ -218,9 +219,34 @@ qlog_notes_estimate(const QlogNotes *notes)
 static bool
 notes_want_flights(const QlogNotes *notes, const QcCursor *cursor)
 {
+	bool		has_due = cursor->retry.head != 0 || qlog_ready_may_be_parked(QC_AT(qlog_state, QcGroup, cursor->group));
+
 	return (notes_want(notes, QLOG_STATE_LEASED) && cursor->nleased > 0) ||
 		(notes_want(notes, QLOG_STATE_RETRYING) && cursor->nflights > cursor->nleased) ||
-		(cursor->untried && (notes_want(notes, QLOG_STATE_READY) || notes_want(notes, QLOG_STATE_DELAYED)));
+		(cursor->untried && ((notes_want(notes, QLOG_STATE_READY) && has_due) || notes_want(notes, QLOG_STATE_DELAYED)));
+}
+
+/* Are the ready messages the only ones in partitions that are wanted? */
+static bool
+notes_want_only_ready(const QlogNotes *notes)
+{
+	return (notes->states & ~QLOG_STATE_BIT(QLOG_STATE_DEAD)) == QLOG_STATE_BIT(QLOG_STATE_READY);
+}
+
+/* Return the id from which resident partitions may be wanted. It is `from` unless the cursors count all wanted messages. */
+static uint64
+notes_skip_residents(const QlogNotes *notes, const QcQueue *queue, uint64 from, bool backward)
+{
+	if (!notes_want_only_ready(notes))
+		return from;
+	for (uint32 g = 0; g < notes->ngroups; g++)
+	{
+		const QcGroup *group = notes_live_group(queue, &notes->groups[g]);
+
+		if (group == NULL || group->unscanned > 0 || qlog_ready_may_be_parked(group))
+			return from;
+	}
+	return qlog_ready_skip_partitions(queue, from, backward);
 }
 
 /* May a resident partition have wanted messages, or some that are not visible yet? */
@@ -261,12 +287,13 @@ static Nearest
 notes_seek(const QlogNotes *notes, const QcQueue *queue, uint64 from, bool backward)
 {
 	Nearest		nearest = {backward, backward ? 0 : PG_UINT64_MAX, false};
+	uint64		resident_from = notes_skip_residents(notes, queue, from, backward);
 	bool		undelivered = false;
 
 	for (uint32 g = 0; g < notes->ngroups; g++)
 	{
 		const QcGroup *group = notes_live_group(queue, &notes->groups[g]);
-		const QcCursor *cursor = group == NULL ? NULL : qc_busy_cursor(qlog_state, group, from, backward);
+		const QcCursor *cursor = group == NULL ? NULL : qc_busy_cursor(qlog_state, group, resident_from, backward);
 		uint64		id = from;
 		bool		found;
 
@@ -284,8 +311,8 @@ notes_seek(const QlogNotes *notes, const QcQueue *queue, uint64 from, bool backw
 	}
 	if (undelivered)
 	{
-		const QcPartition *resident = backward ? qc_resident_before(qlog_state, queue, from + 1) :
-			qc_resident_after(qlog_state, queue, from - 1);
+		const QcPartition *resident = backward ? qc_resident_before(qlog_state, queue, resident_from + 1) :
+			qc_resident_after(qlog_state, queue, resident_from - 1);
 
 		if (resident != NULL)
 			notes_offer(&nearest, resident->id, notes_want_resident(notes, resident));
@@ -452,7 +479,11 @@ notes_place_group(const QlogNotes *notes, const QlogNotedGroup *noted, const QcP
 		return;
 	place->progress = qlog_group_progress(group, partition);
 	if (place->progress.cursor != NULL && notes_want_flights(notes, place->progress.cursor))
-		place->flight = qlog_progress_flight(&place->progress, QC_REF(qlog_state, qc_cursor_seek(qlog_state, place->progress.cursor, at)));
+	{
+		uint64		from = notes_want_only_ready(notes) ? qlog_ready_skip_flights(place->progress.cursor, at) : at;
+
+		place->flight = qlog_progress_flight(&place->progress, QC_REF(qlog_state, qc_cursor_seek(qlog_state, place->progress.cursor, from)));
+	}
 	if (notes_want(notes, QLOG_STATE_READY))
 		place->fetch = qc_skip_aborted(qlog_state, partition, Max(at, place->progress.fetch));
 }

@@ -17,10 +17,14 @@
 #define MANY_OBJECTS	32		/* from here on, the pages in use are mapped too */
 #define CHEAP_BYTES		(16 * 1024 * 1024)	/* take about 2 ms to map */
 #define MESSAGE_BYTES	(256 * 1024)	/* take as long to map as the faults of a scattered message */
+#define LARGE_BYTES		(UINT64CONST(448) * 1024 * 1024)	/* more than the default settings hold
+															 * without growth */
+#define INSTALMENT_BYTES (16 * 1024)	/* take as long to map as the work on one object */
 
 /* Offsets in the state's block. This process has touched all pages below the first one. */
 static uint64 used_touched;
 static uint64 unused_touched;
+static uint64 fixed_touched;	/* the same for the part in front of the pages */
 
 /* The messages that this process has popped without mapping the state, and their last lease. */
 static uint64 unmapped_messages;
@@ -46,9 +50,21 @@ prefault_round_up(uint64 offset)
 	return Min(TYPEALIGN(AROUND_BYTES, block + offset) - block, qlog_state->mem.size);
 }
 
+/* Map up to so many further bytes of the state in use, which ends at `next`. The descriptors of unused pages stay untouched. */
+static void
+prefault_used(uint64 next, uint64 bytes)
+{
+	const QcMem *mem = &qlog_state->mem;
+
+	prefault_advance(&fixed_touched, Min(fixed_touched + bytes, mem->pages + next / QC_PAGE_SIZE * sizeof(QcPage)));
+	used_touched = Max(used_touched, mem->first_page);
+	prefault_advance(&used_touched, Min(used_touched + bytes, next));
+}
+
 /*
  * New objects come from the allocator's next pages. Existing objects may lie anywhere, so a process
- * that does bulk work maps all pages in use. Other processes are spared the page tables.
+ * that does bulk work maps all pages in use. Other processes are spared the page tables. A large state
+ * is mapped in instalments, so that no call pays for all the work that waits.
  * The allocator's position is read without the lock, since any value within the block will do.
  */
 void
@@ -62,7 +78,16 @@ qlog_prefault_state(uint64 objects)
 	unused_touched = Max(unused_touched, next);
 	prefault_advance(&unused_touched, prefault_round_up(next + AHEAD_BYTES + objects * OBJECT_BYTES));
 	if (objects >= MANY_OBJECTS)
-		prefault_advance(&used_touched, next);
+		prefault_used(next, next > LARGE_BYTES ? objects * INSTALMENT_BYTES : next);
+}
+
+void
+qlog_prefault_all(void)
+{
+	uint64		next = ((const volatile QcMem *) &qlog_state->mem)->next_page;
+
+	qlog_prefault_state(QLOG_SLICE_OBJECTS);
+	prefault_used(Min(next, qlog_state->mem.size), next);
 }
 
 void
@@ -90,8 +115,11 @@ qlog_prefault_can_wait(uint32 messages)
 {
 	uint64		next = qlog_state->mem.next_page;
 
-	return messages >= MANY_OBJECTS && used_touched == 0 && next > qlog_state->mem.pages + CHEAP_BYTES &&
-		(unmapped_messages + messages) * MESSAGE_BYTES <= next;
+	if (messages < MANY_OBJECTS || (unmapped_messages + messages) * MESSAGE_BYTES > next)
+		return false;
+	if (next > LARGE_BYTES)
+		return used_touched < next / 2;
+	return used_touched == 0 && next > qlog_state->mem.first_page + CHEAP_BYTES;
 }
 
 void

@@ -16,9 +16,13 @@
 
 /*
  * Prepare for a hold that makes or visits up to this many objects of the state. For dozens or
- * more, the process maps all of the state that is in use. After that a call costs next to nothing.
+ * more, the process maps all of the state that is in use, or a further part of a large one.
+ * Once all is mapped, a call costs next to nothing.
  */
 extern void qlog_prefault_state(uint64 objects);
+
+/* Prepare a background worker for slices of long work, by mapping all of the state that is in use. */
+extern void qlog_prefault_all(void);
 
 /* Prepare for a hold that enters so many dedup ids into their ring. */
 extern void qlog_prefault_dedups(uint32 ids);

@@ -18,6 +18,7 @@
 #include "storage/shmem.h"
 #include "utils/timestamp.h"
 
+#include "pg/base/ceiling.h"
 #include "pg/base/compat.h"
 #include "pg/base/settings.h"
 #include "pg/base/times.h"
@@ -48,6 +49,7 @@ shmem_state_config(void)
 	return (QcStateConfig)
 	{
 		.state_bytes = (uint64) qlog_state_memory * 1024,
+			.ceiling_bytes = (uint64) qlog_ceiling.kb * 1024,
 			.index_bytes = (uint64) qlog_index_memory * 1024,
 			.dedup_bytes = (uint64) Max(qlog_dedup_memory, DEDUP_KB_MIN) * 1024,
 			.max_leased = (uint32) qlog_max_leases_per_cursor,

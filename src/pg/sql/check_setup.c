@@ -29,6 +29,7 @@
 #include "utils/lsyscache.h"
 #include "utils/varlena.h"
 
+#include "pg/base/ceiling.h"
 #include "pg/base/citus.h"
 #include "pg/base/compat.h"
 #include "pg/base/device_hints.h"
@@ -253,6 +254,16 @@ static Verdict
 check_memory(void)
 {
 	return check_fullest(true);
+}
+
+/* A memory that cannot grow is no fault. The check "memory" warns if it runs short. */
+static Verdict
+check_memory_growth(void)
+{
+	if (qlog_state_grows())
+		return VERDICT_OK(psprintf("The state memory grows with waiting work, from %d MB up to %d MB.", qlog_state_memory / 1024, qlog_ceiling.kb / 1024));
+	return VERDICT_OK(psprintf("The state memory stays at %d MB, because %s. A higher qlog.max_state_memory lets it grow.",
+							   qlog_state_memory / 1024, qlog_ceiling.obstacle));
 }
 
 static Verdict
@@ -723,6 +734,7 @@ static const Check checks[] = {
 	{"service", check_service},
 	{"worker_slots", check_worker_slots},
 	{"memory", check_memory},
+	{"memory_growth", check_memory_growth},
 	{"limits", check_limits},
 	{"damage", check_damage},
 	{"durability", check_durability},

@@ -133,7 +133,7 @@ dead_lock_letter(const QlogDeadLetter *letter)
 			owner = claim->owner;
 		qlog_unlock_state();
 		if (claim == NULL)
-			qlog_claims_refuse_full();
+			qlog_report_changes_too_large();
 		if (owner.backend == me.backend)
 			return qlog_dead_find(loc->partition, loc->position, &again);
 		qlog_claimant_await(owner);

@@ -35,18 +35,19 @@ static uint64
 purge_count_in_partition(uint64 queue_id, QlogName name, uint64 *partition)
 {
 	QcPartition *found;
-	uint64		n = 0;
+	QcPurgeCount count = {0};
+	int64		now = qlog_now();
 
-	*partition = 0;
 	qlog_lock_state();
 	found = qlog_rouse_name(queue_id, name.text, name.len);
-	if (found != NULL)
+	*partition = found == NULL ? 0 : found->id;
+	while (found != NULL && qc_purge_count_partition(qlog_state, found, now, &count))
 	{
-		*partition = found->id;
-		n = qc_purge_count_partition(qlog_state, found, qlog_now());
+		qlog_next_slice();
+		found = qlog_rouse_id(*partition);
 	}
 	qlog_unlock_state();
-	return n;
+	return count.most;
 }
 
 /* Count the waiting messages of a queue. Takes the state lock in shared mode. */

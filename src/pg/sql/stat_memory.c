@@ -51,7 +51,7 @@ qlog_stat_memory(PG_FUNCTION_ARGS)
 	for (int i = 0; i < QC_CLASS_COUNT; i++)
 		qc_mem_class_use(&qlog_state->mem, (QcClass) i, &use[i]);
 	for (int i = 0; i < QC_BUDGET_COUNT; i++)
-		limit[i] = qlog_state->mem.total[i];
+		limit[i] = i == QC_BUDGET_STATE ? qlog_state->mem.ceiling : qlog_state->mem.total[i];
 	use[QC_CLASS_COUNT] = (QcClassUse) {.name = "sleeping_partition", .objects = qlog_state->sleep.count};
 	memory_dedup_rows(&use[QC_CLASS_COUNT + 1]);
 	limit[QC_BUDGET_DEDUP] = Max(limit[QC_BUDGET_DEDUP], (uint64) qlog_dedup_memory * 1024);

@@ -16,6 +16,7 @@
 #include "utils/lsyscache.h"
 #include "utils/wait_event.h"
 
+#include "pg/base/ceiling.h"
 #include "pg/base/compat.h"
 #include "pg/base/report.h"
 #include "pg/base/row.h"
@@ -217,7 +218,7 @@ upgrade_load_checkpoint(void)
 {
 	QcStateConfig config = {
 		.state_bytes = (uint64) qlog_state_memory * 1024, .index_bytes = UNUSED_BYTES, .dedup_bytes = UNUSED_BYTES,
-		.max_leased = QC_FLIGHTS_MAX, .max_waiters = 1
+		.max_leased = QC_FLIGHTS_MAX, .max_waiters = 1, .ceiling_bytes = (uint64) qlog_ceiling.kb * 1024
 	};
 	void	   *block = MemoryContextAllocHuge(CurrentMemoryContext, qc_state_size(&config) + PG_CACHE_LINE_SIZE);
 	QcState    *st = qc_state_init((void *) CACHELINEALIGN(block), &config);

@@ -658,6 +658,7 @@ qlog_checkpointer_step(QlogWorker *row)
 	if (status != QC_OK)
 	{
 		qlog_refused_start_end(start, status);
+		qlog_start_memory_explain(&err);
 		checkpoint_refuse(row, &err);
 		proc_exit(1);
 	}

@@ -152,7 +152,7 @@ duty_run_step(int duty)
 	Assert(duty < running);
 	qlog_heartbeat_serve();
 	running = duty;
-	qlog_prefault_state(QLOG_SLICE_OBJECTS);
+	qlog_prefault_all();
 	again = steps[duty] (&qlog_shared->workers[duty]);
 	running = outer;
 	return again;

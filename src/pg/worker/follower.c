@@ -49,7 +49,7 @@ follower_lock(void *context, bool take)
 	(void) context;
 	if (take)
 	{
-		qlog_prefault_state(QLOG_SLICE_OBJECTS);
+		qlog_prefault_all();
 		qlog_lock_state();
 		return;
 	}

@@ -16,6 +16,7 @@
 #include "postmaster/bgworker.h"
 #include "replication/logicallauncher.h"
 
+#include "pg/base/ceiling.h"
 #include "pg/base/settings.h"
 #include "pg/base/times.h"
 #include "pg/catalog/task_flag.h"
@@ -70,7 +71,7 @@ handlers_scan(void)
 	if (missing > 0)
 		ereport(WARNING,
 				(errmsg("qlog: there is no room for the handlers and schedules of %d databases", missing),
-				 errhint("Raise \"qlog.state_memory\" and restart the server.")));
+				 errhint("Raise \"qlog.state_memory\" and restart the server.%s", qlog_ceiling_reminder())));
 }
 
 /* Has a process been requested for this slot, and not yet attached to it? */

@@ -4,7 +4,7 @@
  *
  * This unpacks every record, which a busy server would feel. So a file waits until the server is
  * quiet or a minute has passed. If consumers keep up, it is gone by then. A session that searches
- * it earlier writes the index itself.
+ * it earlier writes the index itself. While waiting work piles up, the files will stay, so none waits.
  *
  * Called by checkpoint.c and index.c, in one process.
  */
@@ -24,6 +24,7 @@
 
 #define WAIT_US		INT64CONST(60000000)
 #define PAUSE_US	100000		/* how long the worker may be busy with this at a time */
+#define MANY_TIMERS 10000		/* so many more since the previous file show that work piles up */
 
 /* Files [file, end) of a log, which wait for their indexes. */
 typedef struct IdsWanted
@@ -36,6 +37,19 @@ typedef struct IdsWanted
 } IdsWanted;
 
 static dlist_head wanted = DLIST_STATIC_INIT(wanted);
+static bool piles_up;			/* until the list is empty */
+
+/* Note whether the waiting work has grown since the last call. Takes the state lock, shared. */
+static void
+ids_watch_waiting_work(void)
+{
+	static uint32 timers_before;
+
+	qlog_lock_state_shared();
+	piles_up |= qlog_state->ntimers > timers_before + MANY_TIMERS;
+	timers_before = qlog_state->ntimers;
+	qlog_unlock_state();
+}
 
 void
 qlog_upkeep_ids_want(uint64 log, uint64 file)
@@ -50,6 +64,7 @@ qlog_upkeep_ids_want(uint64 log, uint64 file)
 		dlist_push_tail(&wanted, &last->node);
 	}
 	last->end = file + 1;
+	ids_watch_waiting_work();
 }
 
 /* Has nothing been logged since the last checkpoint? Takes the state lock, shared. */
@@ -77,7 +92,7 @@ qlog_upkeep_ids(void)
 		QcHandle	handle;
 		QcError		ignored;
 
-		if (qlog_monotonic() - first->since < WAIT_US && !ids_server_is_quiet())
+		if (!piles_up && qlog_monotonic() - first->since < WAIT_US && !ids_server_is_quiet())
 			return false;
 		if (qlog_worker_shutdown() || qlog_monotonic() > end)
 			return true;
@@ -92,5 +107,6 @@ qlog_upkeep_ids(void)
 		dlist_delete(&first->node);
 		pfree(first);
 	}
+	piles_up = false;
 	return false;
 }

@@ -4,8 +4,10 @@
  */
 #include "pg/worker/start_memory.h"
 
+#include "access/xlog.h"
 #include "lib/stringinfo.h"
 
+#include "pg/base/ceiling.h"
 #include "pg/base/report.h"
 #include "pg/files/io.h"
 
@@ -44,9 +46,13 @@ qlog_start_memory_note(void)
 	for (int i = 0; i < QLOG_MEMORY_SETTINGS; i++)
 	{
 		const QlogMemorySetting *setting = &qlog_memory_settings[i];
+		uint64_t	kb = (uint64_t) *setting->kb;
 
-		changed = changed || noted[i] != (uint64_t) *setting->kb;
-		appendStringInfo(&lines, "%s = %d\n", setting->name, *setting->kb);
+		/* A copy keeps the larger size of its primary, whose further work it has yet to replay. */
+		if (RecoveryInProgress())
+			kb = Max(kb, noted[i]);
+		changed = changed || noted[i] != kb;
+		appendStringInfo(&lines, "%s = %llu\n", setting->name, (unsigned long long) kb);
 	}
 	if (changed)
 		(void) qc_text_write(qlog_io(), MEMORY_PATH, lines.data, &ignored);
@@ -65,6 +71,7 @@ qlog_start_memory_explain(QcError *err)
 	start_memory_read(noted);
 	before = noted[setting - qlog_memory_settings];
 	if (before > (uint64_t) *setting->kb)
-		(void) qc_error_set(err, QC_FULL, "%s is too small: it is %d kB, and these queues last ran with %llu kB",
-							setting->name, *setting->kb, (unsigned long long) before);
+		(void) qc_error_set(err, QC_FULL, "%s is too small: it %s %d kB, and these queues last ran with %llu kB",
+							setting->name, setting->kb == &qlog_ceiling.kb && qlog_state_grows() ? "can grow to" : "is",
+							*setting->kb, (unsigned long long) before);
 }

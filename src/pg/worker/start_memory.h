@@ -4,7 +4,8 @@
  *
  * Such a start cannot measure its need, because it has no room to replay the logs. But a state
  * always fits the settings under which it grew, so each successful start notes them in the file
- * MEMORY. The file is only advice: errors in reading or writing it are ignored. The checkpointer
+ * MEMORY, with the ceiling as the size of the state memory.
+ * The file is only advice: errors in reading or writing it are ignored. The checkpointer
  * calls these functions before it moves the gate.
  */
 #ifndef QLOG_WORKER_START_MEMORY_H

@@ -68,16 +68,6 @@ qlog_claimant_pid(QcClaimant owner)
 	return proc == NULL ? 0 : proc->pid;
 }
 
-void
-qlog_claims_refuse_full(void)
-{
-	ereport(ERROR,
-			(errcode(ERRCODE_OUT_OF_MEMORY),
-			 errmsg("could not delete or reschedule messages"),
-			 errdetail("qlog.state_memory is full, or the queue has reached its share of it."),
-			 errhint("Change fewer or only adjacent messages, purge the queue, or raise qlog.state_memory.")));
-}
-
 /* The wait for a subtransaction's xid ends with the commit record, but its claims last until the entries are settled. */
 void
 qlog_claims_pre_commit(void)

@@ -19,9 +19,6 @@ extern QcClaimant qlog_claimant(void);
 /* Claim a position that nobody claims. Returns NULL if the state memory is full. The caller holds the state lock exclusively. */
 extern QcClaim *qlog_claim(QcClaimant owner, uint64 partition, uint64 position);
 
-/* Raise 53200 for a lack of state memory for claims, or for their effects. */
-extern _Noreturn void qlog_claims_refuse_full(void);
-
 /* At PRE_COMMIT, hand the claims of subtransactions to the transaction. Takes the state lock in short holds. */
 extern void qlog_claims_pre_commit(void);
 

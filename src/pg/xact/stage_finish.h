@@ -28,6 +28,7 @@ typedef struct QlogFinish
 	bool		in_place:1;		/* prefer the group's cursor to a gap or a copy, as an answer does */
 	bool		addressed:1;	/* the message is for this group alone, and others pass over it */
 	bool		reads:1;		/* it stands for a delivery, which only a copy can count */
+	bool		frees_flight:1; /* a withdrawal whose delete frees more memory than its range takes */
 	bool		traced;
 	bool		withdraws;		/* the message is finished and not locked; only its dedup id is
 								 * freed */

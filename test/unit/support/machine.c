@@ -42,13 +42,13 @@ lay_out(Machine *m)
 }
 
 void
-machine_begin_small(Machine *m, uint64_t state_bytes)
+machine_begin_growing(Machine *m, uint64_t state_bytes, uint64_t ceiling_bytes)
 {
 	memset(m, 0, sizeof(*m));
 	m->config = (QcStateConfig)
 	{
 		.state_bytes = state_bytes, .index_bytes = 4u << 20,
-		.dedup_bytes = 64u << 10
+		.dedup_bytes = 64u << 10, .ceiling_bytes = ceiling_bytes
 	};
 	m->now = 1000000000;
 	m->monotonic = 5000000;
@@ -57,6 +57,12 @@ machine_begin_small(Machine *m, uint64_t state_bytes)
 	m->ring = qc_ring_init(m->ring_block, RING_BYTES, 0);
 	if (qc_log_add(m->st, 0, 1, QC_FILE_HEADER_SIZE, SEGMENT, false) == NULL)
 		abort();
+}
+
+void
+machine_begin_small(Machine *m, uint64_t state_bytes)
+{
+	machine_begin_growing(m, state_bytes, 0);
 }
 
 void

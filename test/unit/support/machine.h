@@ -41,6 +41,7 @@ extern void machine_begin(Machine *m);
 
 /* As machine_begin with a state memory of this size. */
 extern void machine_begin_small(Machine *m, uint64_t state_bytes);
+extern void machine_begin_growing(Machine *m, uint64_t state_bytes, uint64_t ceiling_bytes);
 extern void machine_end(Machine *m);
 
 /* Both clocks go on. */

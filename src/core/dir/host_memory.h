@@ -1,0 +1,22 @@
+/*
+ * host_memory.h
+ *		What Linux says about the memory that this process may use.
+ */
+#ifndef QC_DIR_HOST_MEMORY_H
+#define QC_DIR_HOST_MEMORY_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+/* The facts that decide whether memory may be reserved without being used. */
+typedef struct QcHostMemory
+{
+	uint64_t	bytes;			/* the RAM or the lowest limit of a control group; 0 = unknown */
+	bool		overcommits;	/* a mapping costs nothing until it is touched */
+	bool		has_huge_pages; /* some are reserved, or the kernel may make them on demand */
+} QcHostMemory;
+
+/* Read the facts from /proc and /sys. Their paths begin with `root`, which is "" except in tests. */
+extern QcHostMemory qc_host_memory(const char *root);
+
+#endif							/* QC_DIR_HOST_MEMORY_H */

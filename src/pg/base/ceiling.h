@@ -1,0 +1,37 @@
+/*
+ * ceiling.h
+ *		The size up to which the state memory may grow (qlog.max_state_memory).
+ *
+ * PostgreSQL maps all shared memory at its start, so the ceiling is reserved then. By default it
+ * exceeds qlog.state_memory only where that reservation costs nothing and cannot prevent the start.
+ */
+#ifndef QLOG_BASE_CEILING_H
+#define QLOG_BASE_CEILING_H
+
+#include "postgres.h"
+
+#define QLOG_DEFAULT_CEILING_MAX_KB (4 * 1024 * 1024)	/* a larger state takes too long to load */
+
+/* The ceiling in force, and why the memory cannot grow. */
+typedef struct QlogCeiling
+{
+	int			kb;				/* never below qlog.state_memory */
+	const char *setting;		/* the one that an operator should raise */
+	const char *obstacle;		/* a clause, or NULL if the memory grows */
+} QlogCeiling;
+
+extern QlogCeiling qlog_ceiling;
+
+/* Choose the ceiling. This is done once, while the library is preloaded. */
+extern void qlog_ceiling_choose(void);
+
+static inline bool
+qlog_state_grows(void)
+{
+	return qlog_ceiling.obstacle == NULL;
+}
+
+/* Return a sentence to append to the advice to raise qlog.state_memory, if that would end the growth, or else "". */
+extern const char *qlog_ceiling_reminder(void);
+
+#endif							/* QLOG_BASE_CEILING_H */
