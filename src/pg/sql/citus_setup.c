@@ -23,6 +23,8 @@
 
 PG_FUNCTION_INFO_V1(qlog_citus_two_phase);
 
+#define SHARD_PREFIX QLOG_TWO_PHASE_NAME "_"
+
 /*
  * Names the workers that have queues. The block runs there as a superuser, so it locks the extension before it names the
  * view, by pg_get_object_address. A block has no result, so it answers with an error.
@@ -82,9 +84,22 @@ static void
 citus_drop_table(void)
 {
 	Oid			schema = get_namespace_oid(QLOG_TWO_PHASE_SCHEMA, /* missing_ok */ true);
+	List	   *left;
 
-	if (OidIsValid(schema) && superuser_arg(qlog_owner_of(NamespaceRelationId, schema)))
-		(void) citus_run("DROP TABLE IF EXISTS " QLOG_TWO_PHASE_TABLE "; DROP SCHEMA " QLOG_TWO_PHASE_SCHEMA);
+	if (!OidIsValid(schema) || !superuser_arg(qlog_owner_of(NamespaceRelationId, schema)))
+		return;
+	(void) citus_run("DROP TABLE IF EXISTS " QLOG_TWO_PHASE_TABLE);
+
+	/* DROP EXTENSION citus leaves the shard behind, as a plain table. */
+	left = qlog_two_phase_relations();
+	for (int i = 0; i < list_length(left); i++)
+	{
+		const char *name = get_rel_name(list_nth_oid(left, i));
+
+		if (name != NULL && strncmp(name, SHARD_PREFIX, strlen(SHARD_PREFIX)) == 0)
+			(void) citus_run(psprintf("DROP TABLE %s", quote_qualified_identifier(QLOG_TWO_PHASE_SCHEMA, name)));
+	}
+	(void) citus_run("DROP SCHEMA " QLOG_TWO_PHASE_SCHEMA);
 }
 
 /*

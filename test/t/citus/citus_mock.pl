@@ -57,7 +57,6 @@ subtest 'the step of the setup' => sub {
 	}
 	is($node->sqlstate('insert into _qlog_citus.two_phase values (true)'), '23514', 'the table stays empty');
 
-	$node->sql('drop table _qlog_citus.two_phase_1');
 	$node->sql('select qlog_citus_two_phase(false)');
 	is($node->sql(q{select to_regnamespace('_qlog_citus') is null}), 't', 'undoing the step leaves nothing');
 };
