@@ -1,4 +1,4 @@
-# QlogCitus: a node of the Citus cluster in doc/operations/citus.md. The page's own commands make the nodes, and its statements fill them.
+# QlogCitus: a node of the Citus cluster in the manual's two pages on Citus. Their own commands make the nodes, and their statements fill them.
 #
 #   my ($coordinator, @workers) = QlogCitus->cluster;    # skips the test without Citus; the third worker is not started
 #   $coordinator->section_ok('Consume on each worker');
@@ -16,15 +16,17 @@ use PostgreSQL::Test::Utils;
 use QlogWire;
 use Test::More;
 
-my $page = 'doc/operations/citus.md';
+my $page = 'doc/operations/citus-workers.md';
+my $coordinator_page = 'doc/operations/citus.md';
 my $first_port = 9700;
 my @nodes;
 
-# Returns the code blocks of one language below a heading of the page, with the ports of this test.
+# Returns the code blocks of one language below a heading of either page, with the ports of this test.
 sub blocks
 {
 	my ($language, $heading) = @_;
-	my ($section) = slurp_file("$ENV{TEST_INPUTS}/$page") =~ /^## \Q$heading\E\n(.*?)(?=^## |\z)/ms or die "$page lacks '$heading'";
+	my $text = join '', map { slurp_file("$ENV{TEST_INPUTS}/$_") } $page, $coordinator_page;
+	my ($section) = $text =~ /^## \Q$heading\E\n(.*?)(?=^## |\z)/ms or die "the pages lack '$heading'";
 	my @blocks = $section =~ /^```$language\n(.*?)^```$/msg or die "'$heading' has no $language code";
 
 	return map { s/\b(970\d)\b/$nodes[ $1 - $first_port ]->port/ger } @blocks;
@@ -72,7 +74,7 @@ sub _start_by
 	return;
 }
 
-sub cluster
+sub _make_nodes
 {
 	my ($class) = @_;
 	my ($share) = run_command([ 'pg_config', '--sharedir' ]);
@@ -80,6 +82,31 @@ sub cluster
 	plan skip_all => 'Citus is not installed' unless -e "$share/extension/citus.control";
 	$ENV{PGUSER} = 'postgres';    ## no critic (RequireLocalizedPunctuationVars)
 	@nodes = map { $class->new($_) } qw(coordinator worker1 worker2 worker3);
+	return;
+}
+
+# A database that has qlog, a message and the tables orders and invoices gets Citus, and keeps its queues on the coordinator.
+sub grown_database
+{
+	my ($class) = @_;
+
+	$class->_make_nodes;
+	my ($commands) = blocks('sh', 'Start the nodes');
+	_start_by($commands =~ s/^.*(auto_create|CREATE EXTENSION).*\n//mgr, @nodes[ 0 .. 2 ]);
+	$_->sql('create extension citus') foreach @nodes[ 1, 2 ];
+	$nodes[0]->sql(
+		q{create extension qlog_own_schema cascade; create extension qlog_jobs schema qlog; select queue_push('mail', '0');
+		  create table orders (tenant int, id bigint, queue text); create table invoices (tenant int, order_id bigint, part text);
+		  alter database shop set citus.shard_count = 4});
+	$nodes[0]->section_ok('Set up an existing database');
+	return @nodes;
+}
+
+sub cluster
+{
+	my ($class) = @_;
+
+	$class->_make_nodes;
 	_start_by(blocks('sh', 'Start the nodes'), @nodes[ 0 .. 2 ]);
 	$nodes[0]->section_ok('Start the nodes');
 	return @nodes;

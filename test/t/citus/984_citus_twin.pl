@@ -1,4 +1,4 @@
-# The example of doc/operations/citus.md runs on a real Citus, under seeded work of several tenants. Each node is killed, a worker is added,
+# The example of doc/operations/citus-workers.md runs on a real Citus, under seeded work of several tenants. Each node is killed, a worker is added,
 # shards move, and a worker is removed. The table orders is the twin of the queue: each of its rows must become one invoice, in the tenant's order.
 
 use strict;

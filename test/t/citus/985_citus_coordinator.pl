@@ -1,5 +1,5 @@
 # A queue on the coordinator of a real Citus is as atomic with distributed rows as a local table, and its guards count those rows.
-# What doc/operations/citus.md lists as failing does fail, and the ways round it work.
+# What doc/operations/citus-workers.md lists as failing does fail, and the ways round it work.
 # Needs: python3-psycopg
 # Needs from npm: pg@8
 
@@ -9,6 +9,7 @@ use warnings;
 use IPC::Run ();
 use PostgreSQL::Test::Utils;
 use QlogCitus;
+use QlogPage;
 use Test::More;
 
 my ($coordinator, @workers) = (QlogCitus->cluster)[ 0 .. 2 ];
@@ -100,6 +101,25 @@ subtest 'a push that Citus sends to the workers' => sub {
 	is($_->sql(q{select count(*) from qlog_queues where queue = 'mail'}), 0, 'it creates no queue on ' . $_->name) foreach @workers;
 	$coordinator->sql(q{do $$ declare i record; begin for i in select * from invoices where order_id = 101 loop perform queue_push('mail', to_json(i)); end loop; end $$});
 	is(messages('mail'), 2, 'in a loop, the coordinator pushes');
+};
+
+subtest 'a push in a SELECT, if the workers have the queue' => sub {
+	my $push = q{select queue_push('reads', '1', 'customer-17') from invoices where order_id = 101};
+	my $pushed = sub { join ' ', map { messages('reads', $_) } @workers };
+
+	$coordinator->sql(q{select run_command_on_workers($$select queue_create('reads')$$)});
+	is($coordinator->sqlstate("begin; $push; commit") . ' ' . $pushed->(), '0A000 0 0', 'inside BEGIN it is refused');
+	like($coordinator->script("$push and tenant = $ann"), qr/WARNING: .* commits there at once/, 'a single statement draws a warning');
+	is($pushed->(), '1 0', '... and works');
+	is($coordinator->script('begin;' . insert(++$id, $bob) . "$push and tenant = $bob; commit") . $pushed->(), '1 1', 'after a write it is silent');
+
+	my $folder = PostgreSQL::Test::Utils::tempdir;
+	my ($recipe) = page_blocks('doc/operations/erase.md', 'sql');
+	my (undef, $on_all_nodes) = page_blocks('doc/operations/erase.md', 'sh');
+	local @ENV{qw(PGHOST PGPORT PGDATABASE)} = ($coordinator->host, $coordinator->port, 'shop');
+	append_to_file("$folder/erase.sql", $recipe->{code});
+	ok(run_log([ 'bash', '-c', "cd $folder; $on_all_nodes->{code}" ]), 'the recipe for erasing runs');
+	is($pushed->(), '0 0', '... on all nodes');
 };
 
 # Each consumer writes a row for both tenants on the coordinator, or for one on its worker. Its first attempt fails after the write.
