@@ -12,6 +12,7 @@
 #include "pg/message/nack.h"
 #include "pg/shared/gate.h"
 #include "pg/xact/blame.h"
+#include "pg/xact/two_phase.h"
 #include "pg/xact/xact_leases.h"
 
 #define HELD_DELAY_US (5 * QC_SECOND)	/* only a person can end a hold, so there is no hurry */
@@ -154,6 +155,9 @@ queue_fail(PG_FUNCTION_ARGS)
 		PG_RETURN_INT64(0);
 	}
 	(void) qlog_lease_select(&lease, by_id, ids);
+
+	/* The rule goes by this answer, and the pop may have been that of another session. */
+	(void) qlog_two_phase_is_on();
 	fault = qlog_fault_of(sqlstate, reason, &lease.queue, lease.nlocs);
 	if (fault == QLOG_FAULT_REJECT)
 		qlog_longer_form_check_answer(fcinfo, "queue_reject");

@@ -154,7 +154,7 @@ qlog_blame_is_conflict(int sqlstate)
 	static const char *const lost_node[] = {"08006", "57P01", "57P02", NULL};
 
 	/* Without two phases the worker may have committed, and each free retry could repeat its rows. */
-	return blame_sqlstate_matches(sqlstate, conflicts) || (blame_sqlstate_matches(sqlstate, lost_node) && qlog_two_phase_is_on());
+	return blame_sqlstate_matches(sqlstate, conflicts) || (blame_sqlstate_matches(sqlstate, lost_node) && qlog_two_phase_was_on());
 }
 
 /* The first text is that of Citus. The others come from libpq, and are missed if the server translates them. */
@@ -169,7 +169,7 @@ qlog_blame_names_lost_node(int sqlstate, const char *message)
 	for (size_t i = 0; i < lengthof(texts); i++)
 	{
 		if (strstr(message, texts[i]) != NULL)
-			return qlog_two_phase_is_on();
+			return qlog_two_phase_was_on();
 	}
 	return false;
 }
@@ -197,7 +197,7 @@ qlog_blame(void)
 	 * The stage is closed while Citus prepares the workers. A connection that breaks then is
 	 * reported as XX000.
 	 */
-	if (code == ERRCODE_INTERNAL_ERROR && qlog_stage.closed && qlog_two_phase_is_on())
+	if (code == ERRCODE_INTERNAL_ERROR && qlog_stage.closed && qlog_two_phase_was_on())
 		return QC_RELEASE_CONFLICT;
 	return qlog_blame_is_conflict(code) ? QC_RELEASE_CONFLICT :
 		blame_sqlstate_matches(code, breaks) ? QC_RELEASE_BROKEN : QC_RELEASE_ABORT;

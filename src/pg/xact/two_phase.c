@@ -131,13 +131,19 @@ two_phase_find_table(void)
 bool
 qlog_two_phase_is_on(void)
 {
-	if (found_at != changes && IsTransactionState())
+	if (found_at != changes)
 	{
 		uint64		began_at = changes;
 
 		found_table = two_phase_find_table();
 		found_at = began_at;
 	}
+	return OidIsValid(found_table);
+}
+
+bool
+qlog_two_phase_was_on(void)
+{
 	return OidIsValid(found_table);
 }
 

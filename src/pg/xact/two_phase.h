@@ -33,11 +33,11 @@ extern void qlog_two_phase_init(void);
 /* Return the OIDs of the table and of its shard, as far as this node has them. */
 extern List *qlog_two_phase_relations(void);
 
-/*
- * Is this the coordinator, and has qlog_citus_two_phase() been called? During a rollback and between transactions, this
- * reads no catalog and repeats its last answer.
- */
+/* Is this the coordinator, and has qlog_citus_two_phase() been called? Call it in a transaction. */
 extern bool qlog_two_phase_is_on(void);
+
+/* Repeat the last answer of that function. This reads no catalog, so a rollback may call it. */
+extern bool qlog_two_phase_was_on(void);
 
 /*
  * The transaction writes on other nodes. If it has queue work too, and two phases are on, let its commit record decide the

@@ -21,7 +21,9 @@ sub attempt_after
 {
 	my ($sqlstate, $reason) = (@_, 'some error');
 
-	$node->sql("select queue_push('jobs', '1'); select queue_fail(lease_id, null, '$sqlstate', '$reason') from queue_pop('jobs')");
+	$node->sql(q{select queue_push('jobs', '1')});
+	my $lease = $node->sql(q{select lease_id from queue_pop('jobs')});
+	$node->sql("select queue_fail($lease, null, '$sqlstate', '$reason')");
 	my $attempt;
 	$node->wait_until(sub { $attempt = $node->sql(q{select attempt from queue_pop('jobs', auto_ack => true)}) }, 'the retry');
 	return $attempt;
