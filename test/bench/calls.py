@@ -220,3 +220,4 @@ def case_single_pushes() -> None:
     psql(f"{TABLES} SELECT queue_create('q')")
     for client in CLIENTS:
         in_turns(f"single pushes, {client}", {name: partial(rate, client, name) for name in ("push", "INSERT")})
+    in_turns("single pushes, Python, both prepared", {name: partial(rate, "Python", f"prepared {name}") for name in ("push", "INSERT")})

@@ -11,14 +11,15 @@ import psycopg
 import qlog_pg
 
 OPTIONS = {"push": {}, "push with a key": {"partition": 7}, "push with a delay": {"delay": "1 h"}, "push with a dedup id": {"dedup_id": "UNIQUE"},
-           "push with headers": {"headers": {"tenant": 7}}, "push with on_duplicate": {"dedup_id": "UNIQUE", "on_duplicate": "ignore"}}
+           "push with headers": {"headers": {"tenant": 7}}, "push with on_duplicate": {"dedup_id": "UNIQUE", "on_duplicate": "ignore"},
+           "prepared push": {"prepare": True}}
 
 
 def push(name, text, seconds="0"):
     payload = json.loads(text)
 
     def once():
-        if name == "INSERT":
+        if name.endswith("INSERT"):
             db.execute("INSERT INTO jobs (payload) VALUES (%s) RETURNING id", [json.dumps(payload)]).fetchone()
         else:
             qlog_pg.push(db, "q", payload, **OPTIONS[name])
@@ -30,8 +31,8 @@ def push(name, text, seconds="0"):
             count += 1
         return count / (time.monotonic() - began)
 
-    # The package prepares no push, so the INSERT is not prepared either.
-    with psycopg.connect(autocommit=True, prepare_threshold=None) as db:
+    # The INSERT is prepared only if the push is.
+    with psycopg.connect(autocommit=True, prepare_threshold=0 if name.startswith("prepared") else None) as db:
         rate(float(seconds) / 3)
         print(rate(float(seconds)))
 

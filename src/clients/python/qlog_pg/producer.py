@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from datetime import datetime, timedelta
-from typing import Any, Callable, Literal, NamedTuple, Optional, Union
+from functools import cache
+from typing import Any, Callable, Literal, Optional, Union
 from uuid import UUID
 
 from .call import watching
@@ -36,6 +37,7 @@ async def push_async(
     on_duplicate: OnDuplicate = None,
     flow: UUID | str | None = None,
     dumps: Callable[[Any], str] = strict_dumps,
+    prepare: bool = False,
 ) -> UUID:
     """Push a message in the transaction of db, and return its id.
 
@@ -44,6 +46,7 @@ async def push_async(
     queue:   a name, or a Queue, which then encodes the payload.
     payload: bytes, or whatever dumps turns into JSON.
     flow:    makes the message a member of that flow.
+    prepare: lets a connection of psycopg 3 prepare the statement.
 
     The other arguments are those of queue_push.
     """
@@ -54,7 +57,7 @@ async def push_async(
         else:  # The only function that pushes into a flow is flow_push_batch.
             function, message = _many([payload], [partition], [dedup_id], [headers], dumps, sending)
         options = _options(delay, deliver_at, ttl, on_duplicate)
-        return (await _send(db, function, queue, flow, message + options, sending))[0]
+        return (await _send(db, function, queue, flow, message + options, sending, prepare))[0]
 
 
 async def push_batch_async(
@@ -71,6 +74,7 @@ async def push_batch_async(
     on_duplicate: OnDuplicate = None,
     flow: UUID | str | None = None,
     dumps: Callable[[Any], str] = strict_dumps,
+    prepare: bool = False,
 ) -> list[UUID]:
     """Like push(), for several messages. Push all or none, and return their ids in order.
 
@@ -80,26 +84,16 @@ async def push_batch_async(
     with watching.watcher.send(queue) as sending:
         function, messages = _many(payloads, partitions, dedup_ids, headers, dumps, sending)
         options = _options(delay, deliver_at, ttl, on_duplicate)
-        return await _send(db, function, queue, flow, messages + options, sending)
+        return await _send(db, function, queue, flow, messages + options, sending, prepare)
 
 
 push = blocking(push_async)
 push_batch = blocking(push_batch_async)
 
 
-class _Argument(NamedTuple):
-    """An argument of an SQL function.
-
-    Its value is text wherever possible. An application may have told its driver to send a list,
-    say, as JSON.
-    """
-
-    name: str
-    type: str
-    value: object
-
-    def sql(self) -> str:
-        return "NULL" if self.value is None else f"%({self.name})s::{self.type}"
+# The name, the type and the value of an argument of an SQL function. The value is text wherever
+# possible, because an application may have told its driver to send a list, say, as JSON.
+_Argument = tuple[str, str, object]
 
 
 def key_text(key: object) -> str | None:
@@ -129,7 +123,7 @@ def _text_array(
 ) -> _Argument:
     """Make an argument with a text or NULL for each message."""
     _check_list(name, values)
-    return _Argument(name, "text[]", None if values is None else array_text(map(to_text, values)))
+    return (name, "text[]", None if values is None else array_text(map(to_text, values)))
 
 
 def _headers_text(headers: Any, dumps: _Dumps, sending: Sending) -> str | None:
@@ -141,16 +135,16 @@ def _one(
 ) -> tuple[str, list[_Argument]]:
     """Return the function and the arguments for one message, with a binary or a JSON payload."""
     if isinstance(payload, _BINARY):
-        content = _Argument("payload_bytes", "bytea", bytes(payload))
+        content: _Argument = ("payload_bytes", "bytea", bytes(payload))
     else:
         # If dumps wrongly returns bytes, JSON_TYPE would take them for a binary message.
         encoded = dumps(payload)
-        content = _Argument("payload", JSON_TYPE if isinstance(encoded, str) else "text", encoded)
+        content = ("payload", JSON_TYPE if isinstance(encoded, str) else "text", encoded)
     return "queue_push", [
         content,
-        _Argument("partition", "text", key_text(partition)),
-        _Argument("dedup_id", "text", key_text(dedup_id)),
-        _Argument("headers", "json", _headers_text(headers, dumps, sending)),
+        ("partition", "text", key_text(partition)),
+        ("dedup_id", "text", key_text(dedup_id)),
+        ("headers", "json", _headers_text(headers, dumps, sending)),
     ]
 
 
@@ -170,10 +164,10 @@ def _many(
     # all() is true of an empty list, which is sent as JSON.
     if items and all(isinstance(item, _BINARY) for item in items):
         function = "queue_push_batch_bytea"
-        content = _Argument("payloads", "bytea[]", array_text("\\x" + item.hex() for item in items))
+        content = ("payloads", "bytea[]", array_text("\\x" + item.hex() for item in items))
     else:
         function = "queue_push_batch"
-        content = _Argument("payloads", "text[]", array_text(map(dumps, items)))
+        content = ("payloads", "text[]", array_text(map(dumps, items)))
     if headers is None and sending.trace_headers is not None:
         headers = [None] * len(items)  # In a trace, each message has headers.
     return function, [
@@ -192,58 +186,68 @@ def _options(
     if isinstance(deliver_at, datetime) and deliver_at.utcoffset() is not None:
         deliver_at = deliver_at.isoformat()
     return [
-        _Argument("deliver_at", "timestamptz", deliver_at),
-        _Argument("delay", "interval", as_text("delay", delay)),
-        _Argument("ttl", "interval", as_text("ttl", ttl)),
-        _Argument("on_duplicate", "text", on_duplicate),
+        ("deliver_at", "timestamptz", deliver_at),
+        ("delay", "interval", as_text("delay", delay)),
+        ("ttl", "interval", as_text("ttl", ttl)),
+        ("on_duplicate", "text", on_duplicate),
     ]
 
 
-def _call(function: str, arguments: list[_Argument]) -> str:
+def _call(function: str, arguments: list[str]) -> str:
     """Return the call of a push function. `arguments` has all of them, in the function's order.
 
     They go by position, because the server takes long to match names against each overload.
     """
-    if arguments[-1].value is not None:
+    if arguments[-1] != "NULL":
         # Only this function takes on_duplicate without a conversion of the other arguments.
         function += "_1_1"
-    elif any(each.value is not None for each in arguments[2:]):
+    elif any(each != "NULL" for each in arguments[2:]):
         arguments = arguments[:-1]  # With a NULL for each gap, the server reads no defaults.
     else:
         arguments = arguments[:2]
-    return f"qlog.{function}({', '.join(each.sql() for each in arguments)})"
+    return f"qlog.{function}({', '.join(arguments)})"
 
 
-def _flow_call(flow: _Argument, arguments: list[_Argument]) -> str:
+def _flow_call(arguments: dict[str, str]) -> str:
     """Like _call(), for flow_push_batch, which takes the flow first and has its own order."""
-    queue, *others = arguments
+    (_, queue), *others = arguments.items()
 
-    # Those that are None are left out, as an older extension may not know them.
-    named = [f"{each.name} => {each.sql()}" for each in others if each.value is not None]
-    return f"qlog.flow_push_batch({', '.join([flow.sql(), queue.sql(), *named])})"
+    # Those that are NULL are left out, as an older extension may not know them.
+    named = [f"{name} => {sql}" for name, sql in others if sql != "NULL"]
+    return f"qlog.flow_push_batch({', '.join(['%(flow)s::uuid', queue, *named])})"
 
 
-async def _send(
-    db: Any, function: str, queue: str, flow: object, others: list[_Argument], sending: Sending
-) -> list[UUID]:
-    """Call a push function of qlog, and return the ids of the messages."""
-    arguments = [_Argument("queue", "text", queue), *others]
-    if flow is None:
-        call, find = _call(function, arguments), FIND
-    elif function == "queue_push_batch":
-        member_of = _Argument("flow", "uuid", str(flow))
-        call, find = _flow_call(member_of, arguments), FIND_JOBS
-        arguments.append(member_of)
-    else:
-        raise TypeError("the payload of a flow's member must be JSON, not bytes")
+@cache
+def _statement(function: str, is_flow: bool, *types: tuple[str, str | None]) -> str:
+    """`types` has the name and the type of each argument. One without a value has no type."""
+    arguments = {name: f"%({name})s::{kind}" if kind else "NULL" for name, kind in types}
+    call = _flow_call(arguments) if is_flow else _call(function, list(arguments.values()))
 
     # The ids come as one text, because a driver may take longer for a row than its push took.
     if function == "queue_push":
-        sql = f"SELECT {call}::text"
-    else:
-        sql = f"SELECT array_to_string(ARRAY(SELECT {call}), ' ')"
-    values = {each.name: each.value for each in arguments if each.value is not None}
-    rows = await fetch_async(db, sql, values, find)
+        return f"SELECT {call}::text"
+    return f"SELECT array_to_string(ARRAY(SELECT {call}), ' ')"
+
+
+async def _send(
+    db: Any,
+    function: str,
+    queue: str,
+    flow: object,
+    others: list[_Argument],
+    sending: Sending,
+    prepare: bool,
+) -> list[UUID]:
+    """Call a push function of qlog, and return the ids of the messages."""
+    arguments: list[_Argument] = [("queue", "text", queue), *others]
+    values = {name: value for name, _, value in arguments if value is not None}
+    if flow is not None:
+        if function != "queue_push_batch":
+            raise TypeError("the payload of a flow's member must be JSON, not bytes")
+        values["flow"] = str(flow)
+    types = [(name, None if value is None else kind) for name, kind, value in arguments]
+    sql = _statement(function, flow is not None, *types)
+    rows = await fetch_async(db, sql, values, FIND if flow is None else FIND_JOBS, prepare)
     ids = [UUID(message_id) for message_id in rows[0][0].split()]
     sending.note_ids(ids)
     return ids

@@ -299,6 +299,30 @@ class Producer(QueueTest):
                 for payload, key in zip(["é\\", None, {}], keys):
                     assert_pushed(db, self.queue, payload, dedup_id=key, count=1)
 
+    def test_only_the_option_prepares_a_push(self) -> None:
+        prepared = "SELECT count(*) FROM pg_prepared_statements WHERE statement ~ 'queue_push'"
+        with psycopg.connect() as db:  # A pooler keeps the session during one transaction.
+            for n in range(10):
+                push(db, self.queue, n)
+            self.assertEqual(db.execute(prepared).fetchone(), (0,))
+            for n in (10, 11):
+                push(db, self.queue, n, prepare=True)
+            self.assertEqual(db.execute(prepared).fetchone(), (1,))
+        self.assertEqual([row[2] for row in self.popped()], list(range(12)))
+
+    def test_a_push_follows_a_new_encoding(self) -> None:
+        with psycopg.connect(client_encoding="UTF8") as db:
+            push(db, self.queue, '"é"', dumps=str)
+            db.execute("SET LOCAL client_encoding = LATIN1")
+            push(db, self.queue, '"é"', dumps=str)
+        self.assertEqual([row[2] for row in self.popped()], ["é", "é"])
+
+    def test_a_push_does_not_keep_its_connection_alive(self) -> None:
+        db = psycopg.connect()
+        push(db, self.queue, 1)
+        with self.assertWarns(ResourceWarning):
+            del db
+
     def test_sqlalchemy_outside_a_transaction(self) -> None:
         with engine.connect() as db:
             db.execute(sqlalchemy.text("INSERT INTO done VALUES (1)"))

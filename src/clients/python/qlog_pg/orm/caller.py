@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import re
 import sys
-from functools import partial, wraps
+from functools import lru_cache, partial, wraps
 from typing import TYPE_CHECKING, Any, Callable, Coroutine, NamedTuple, TypeVar, cast
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, proxy
 
 from ..db.extension import FIND, FIND_JOBS, JOBS_MISSING, Extension
 from ..db.waiting import awaited, run_blocking
@@ -30,6 +30,12 @@ _extensions: dict[str, WeakKeyDictionary[Any, Extension]] = {
     FIND: WeakKeyDictionary(),
     FIND_JOBS: WeakKeyDictionary(),
 }
+
+# An idle cursor for each connection of psycopg, with the encoding that its adapters were made for.
+# It keeps them while it gets the same string object as its statement, which _qualified() provides.
+_cursors: WeakKeyDictionary[Any, tuple[Any, bytes]] = WeakKeyDictionary()
+_qualified = lru_cache(maxsize=256)(Extension.qualify)
+_KEPT_BYTES_MAX = 65536
 
 
 class BlockingDb(NamedTuple):
@@ -64,12 +70,12 @@ def _is(db: object, module: str, *classes: str) -> bool:
     """Is db an instance of one of these classes of a module, if that is loaded?"""
     if module not in sys.modules:
         return False
-    return isinstance(db, tuple(getattr(sys.modules[module], name, ()) for name in classes))
+    return isinstance(db, tuple([getattr(sys.modules[module], name, ()) for name in classes]))
 
 
-def _fetch(cursor: Any, sql: str, values: Values, **options: object) -> list[Any]:
+def _fetch(cursor: Any, sql: str, values: Values) -> list[Any]:
     with cursor:
-        cursor.execute(sql, values, **options)
+        cursor.execute(sql, values)
         return list(cursor.fetchall())
 
 
@@ -90,15 +96,37 @@ def _plain_psycopg_cursor(db: Any, cursor_class: str) -> Any:
     return cursor
 
 
-def _psycopg_rows(db: Any, sql: str, values: Values) -> list[Any]:
-    # The connection may lead through a pooler that lacks prepared statements.
-    return _fetch(_plain_psycopg_cursor(db, "Cursor"), sql, values, prepare=False)
+def _take_cursor(db: Any, cursor_class: str) -> tuple[Any, bytes]:
+    """Take the connection's cursor out of the cache, so that no other thread or task uses it."""
+    encoding = db.pgconn.parameter_status(b"client_encoding")
+    kept = _cursors.pop(db, None)
+    if kept is not None and kept[1] == encoding:
+        return kept
+
+    # The cursor must not keep a connection open that the application has dropped.
+    return _plain_psycopg_cursor(proxy(db), cursor_class), encoding
 
 
-async def _async_psycopg_rows(db: Any, sql: str, values: Values) -> list[Any]:
-    async with _plain_psycopg_cursor(db, "AsyncCursor") as cursor:
-        await cursor.execute(sql, values, prepare=False)
-        return list(await cursor.fetchall())
+def _keep_cursor(db: Any, taken: tuple[Any, bytes], values: Values, rows: list[Any]) -> None:
+    """A cursor holds on to its last values and result, so it is kept only if those are small."""
+    if len(rows) == 1 and sum(map(sys.getsizeof, (*values.values(), *rows[0]))) < _KEPT_BYTES_MAX:
+        _cursors[db] = taken
+
+
+def _psycopg_rows(db: Any, prepare: bool, sql: str, values: Values) -> list[Any]:
+    cursor, _ = taken = _take_cursor(db, "Cursor")
+    cursor.execute(sql, values, prepare=prepare)
+    rows: list[Any] = cursor.fetchall()
+    _keep_cursor(db, taken, values, rows)
+    return rows
+
+
+async def _async_psycopg_rows(db: Any, prepare: bool, sql: str, values: Values) -> list[Any]:
+    cursor, _ = taken = _take_cursor(db, "AsyncCursor")
+    await cursor.execute(sql, values, prepare=prepare)
+    rows: list[Any] = await cursor.fetchall()
+    _keep_cursor(db, taken, values, rows)
+    return rows
 
 
 def _psycopg2_rows(db: Any, sql: str, values: Values) -> list[Any]:
@@ -138,15 +166,16 @@ def _sqlalchemy_rows(db: Any, sql: str, values: Values) -> list[Any]:
     return list(db.execute(statement.execution_options(autocommit=True), values))
 
 
-def _target_of(db: Any) -> _Target:
+def _target_of(db: Any, prepare: bool = False) -> _Target:
     """Return the driver's connection behind `db`, and a function that runs SQL through `db`."""
+    if _is(db, "psycopg", "Connection"):
+        return _Target(db, partial(_psycopg_rows, db, prepare))
+
     # A session is replaced by its SQLAlchemy Connection, which the next `if` handles.
     if _is(db, "sqlalchemy.orm", "Session", "scoped_session"):
         db = db.connection()
     if _is(db, "sqlalchemy.engine", "Connection"):
         return _Target(db.connection.dbapi_connection, partial(_sqlalchemy_rows, db))
-    if _is(db, "psycopg", "Connection"):
-        return _Target(db, partial(_psycopg_rows, db))
     if _is(db, "psycopg2.extensions", "connection"):
         return _Target(db, partial(_psycopg2_rows, db))
     if getattr(db, "vendor", None) == "postgresql":  # Django
@@ -158,7 +187,7 @@ def _target_of(db: Any) -> _Target:
     )
 
 
-async def _async_target_of(db: Any) -> _Target:
+async def _async_target_of(db: Any, prepare: bool) -> _Target:
     """Like _target_of(), for asynchronous connections and sessions."""
     if _is(db, "sqlalchemy.ext.asyncio", "async_scoped_session"):
         db = db()  # Calling it gives the session of the current task.
@@ -167,20 +196,24 @@ async def _async_target_of(db: Any) -> _Target:
         connection, rows = await db.run_sync(_target_of)
         return _Target(connection, lambda sql, values: db.run_sync(lambda _: rows(sql, values)))
     if _is(db, "psycopg", "AsyncConnection"):
-        return _Target(db, partial(_async_psycopg_rows, db))
+        return _Target(db, partial(_async_psycopg_rows, db, prepare))
     raise TypeError(
         "expected an AsyncConnection of psycopg or SQLAlchemy, or an AsyncSession, "
         f"not {type(db).__name__}"
     )
 
 
-async def fetch_async(db: Any, sql: str, values: Values, find: str = FIND) -> list[Any]:
+async def fetch_async(
+    db: Any, sql: str, values: Values, find: str = FIND, prepare: bool = False
+) -> list[Any]:
     """Run a statement on a connection or a session of any library, and return its rows as tuples.
 
     Its parameters have the form %(name)s. The query `find` gives the schema of the extension that
-    "qlog." stands for.
+    "qlog." stands for. Only on request does psycopg prepare the statement, because the connection
+    may lead through a pooler that lacks prepared statements.
     """
-    target = _target_of(db.db) if isinstance(db, BlockingDb) else await _async_target_of(db)
+    is_blocking = isinstance(db, BlockingDb)
+    target = _target_of(db.db, prepare) if is_blocking else await _async_target_of(db, prepare)
 
     # The schema leaves the cache, and goes back only if the statement succeeds. So if the extension
     # has moved to another schema, one call fails and the next looks it up again.
@@ -192,7 +225,8 @@ async def fetch_async(db: Any, sql: str, values: Values, find: str = FIND) -> li
             raise blame_extension(RuntimeError(JOBS_MISSING))
         extension = Extension(*found[0]) if found else Extension()
     try:
-        rows: list[Any] = await awaited(target.rows(extension.qualify(sql), values))
+        result = target.rows(_qualified(extension, sql), values)
+        rows: list[Any] = result if is_blocking else await result
     except Exception as error:
         extension.explain(error, find)
         raise
