@@ -155,10 +155,21 @@ def calls_block() -> str:
 
 
 def single_pushes_block() -> str:
-    comparisons = {client: f"single pushes, {client}" for client in ("Python", "Node.js")}
+    comparisons = {client: f"single pushes, {client}" for client in ("Python", "Python, both prepared", "Node.js")}
     return (table(["package", "pushes a second", "vs. an INSERT"],
                   ([client, rate(at, "push"), against(at, "push", "INSERT")] for client, at in comparisons.items()))
             + f"\n\n{origin('single_pushes')}")
+
+
+def celery_block() -> str:
+    work = {"one worker runs tasks": "celery: run", "one process sends tasks": "celery: send"}
+    return (table(["work", "tasks a second", "vs. Redis"], ([label, rate(at, "qlog"), against(at, "qlog", "redis")] for label, at in work.items()))
+            + f"\n\nThe version of Celery is {RESULTS['celery version']}. {origin('celery')}")
+
+
+def countdowns_block() -> str:
+    return table(["broker", "MB with one countdown", "MB with 100,000", "tasks that the worker has fetched by then"],
+                 ([name.replace("redis", "Redis"), *(f"{figure:,}" for figure in figures)] for name, figures in RESULTS["celery memory"].items()))
 
 
 def tenants_block() -> str:
@@ -289,6 +300,10 @@ def main(directory: str) -> None:
             texts["stream_snapshot"] = pairs(STREAM_SNAPSHOT)
         if "job: keys" in RESULTS:
             texts["keys"] = pairs(KEYS)
+        if "celery: run" in RESULTS:
+            texts["celery"] = celery_block()
+        if "celery memory" in RESULTS:
+            texts["celery_countdowns"] = countdowns_block()
         if "tenants" in RESULTS:
             texts["tenants"] = tenants_block()
         if "sections" in RESULTS:

@@ -36,8 +36,8 @@ my ($git_source) = $page->{code} =~ /^npm install pg ("git.*)/m or die 'the page
 local $ENV{url} = "file://$dir/qlog";
 
 my %sources = (
-	python_wheel => 'dist/qlog_pg-*.whl',
-	python_git => "'git+file://$dir/qlog#subdirectory=src/clients/python'",
+	python_wheel => '"$(echo dist/qlog_pg-*.whl)[celery]"',
+	python_git => "'qlog-pg[celery] \@ git+file://localhost$dir/qlog#subdirectory=src/clients/python'",
 	node_tarball => './qlog-pg-*.tgz',
 	node_git => $git_source);
 my @names = sort keys %sources;
@@ -50,6 +50,7 @@ foreach my $name (@names)
 
 	shell("$install $name $sources{$name}");
 	ok(-e "$dir/$name/$types", "$name is installed with its types");
+	ok(-e "$dir/$name/qlog_pg/celery/transport.py", "$name has the transport for Celery") if $name =~ /^python/;
 }
 shell('rm -rf qlog');
 shell('PYTHONPATH=python_wheel python_wheel/bin/qlog-worker --help');

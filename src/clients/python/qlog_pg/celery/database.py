@@ -1,0 +1,105 @@
+"""The broker's database. No statement relies on its session, so a pooler may be in between."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import logging
+import os
+import selectors
+from collections import defaultdict
+from typing import Any, Iterator
+
+import psycopg
+from psycopg.conninfo import conninfo_to_dict
+
+from ..db.extension import CREATE_QLOG, FIND, Extension
+
+log = logging.getLogger("qlog")
+
+_DEFAULTS = {
+    "connect_timeout": 5,
+    "keepalives_idle": 5,
+    "keepalives_interval": 2,
+    "keepalives_count": 3,
+    "tcp_user_timeout": 15000,
+    "target_session_attrs": "read-write",
+    "fallback_application_name": "celery",
+    "client_encoding": "UTF8",
+}
+
+
+class Unavailable(Exception):
+    """A statement on one of our own connections has failed, and may succeed later.
+
+    Kombu retries after this error. It must not do so after one in the caller's transaction.
+    """
+
+
+@functools.cache
+def warn_once(text: str) -> None:
+    log.warning(text)
+
+
+def any_readable(sockets: list[int], seconds: float = 0) -> bool:
+    # The default, epoll, would take four system calls before each statement.
+    with getattr(selectors, "PollSelector", selectors.SelectSelector)() as selector:
+        for each in sockets:
+            selector.register(each, selectors.EVENT_READ)
+        return bool(selector.select(seconds))
+
+
+class Database:
+    """A pool that all of Kombu's connections in a process share. Any thread may use it."""
+
+    def __init__(self, url: str, password: str | None) -> None:
+        given = conninfo_to_dict(url, password=password)
+        self._parameters: dict[str, Any] = {**_DEFAULTS, **given}
+        self.extension = Extension()
+        self.name = ""
+
+        # By process id, because a forked child must neither use nor close those of its parent.
+        self._idle: dict[int, list[psycopg.Connection[Any]]] = defaultdict(list)
+
+    def _take_idle(self) -> Iterator[psycopg.Connection[Any]]:
+        with contextlib.suppress(IndexError):
+            while True:
+                yield self._idle[os.getpid()].pop()
+
+    def take(self) -> psycopg.Connection[Any]:
+        for db in self._take_idle():
+            if not any_readable([db.fileno()]):
+                return db
+            db.close()  # All that a server says to an idle connection is that it has ended.
+        db = psycopg.connect(autocommit=True, prepare_threshold=None, **self._parameters)
+        found = db.execute(f"SELECT current_database(), * FROM ({FIND}) AS found").fetchone()
+        if found is None:
+            db.close()
+            raise RuntimeError(f"the broker's database lacks qlog; as a superuser: {CREATE_QLOG}")
+        self.name, self.extension = found[0], Extension(*found[1:])
+        return db
+
+    def give_back(self, db: psycopg.Connection[Any]) -> None:
+        self._idle[os.getpid()].append(db)
+
+    def run(self, sql: str, **values: object) -> list[Any]:
+        """Run and commit a statement, in which "qlog." stands for the extension's schema."""
+        try:
+            db = self.take()
+            try:
+                cursor = db.execute(self.extension.qualify(sql), values)
+                rows = [] if cursor.rownumber is None else cursor.fetchall()
+            except BaseException:
+                db.close()  # A task's time limit may have interrupted the statement.
+                raise
+        except (psycopg.OperationalError, psycopg.errors.ReadOnlySqlTransaction) as error:
+            raise Unavailable(str(error)) from error
+        self.give_back(db)
+        return rows
+
+    def close_idle(self) -> None:
+        for db in self._take_idle():
+            db.close()
+
+
+database_at = functools.cache(Database)

@@ -1,0 +1,147 @@
+"""When a channel pops, and how it waits for messages without blocking Celery's event loop."""
+
+from __future__ import annotations
+
+import contextlib
+import random
+import time
+from collections import deque
+from typing import Any
+
+import psycopg
+
+from ..db.sql_text import text_array
+from .database import Database, Unavailable, any_readable, log
+from .leases import QUEUES_MAX, RELEASE, Delivery, Leases
+from .loop import Loop
+from .routes import Routes
+
+_BATCH_MAX = 100
+_REFILL_AFTER = 0.01  # seconds
+_PAUSE = 0.5  # seconds, after a failure and while a suspect waits
+
+
+class Fetcher:
+    def __init__(self, database: Database, routes: Routes, leases: Leases, loop: Loop) -> None:
+        self._database, self._routes, self._leases, self._loop = database, routes, leases, loop
+        self.queues: list[str] = []
+        self._popped: deque[Delivery] = deque()
+        self._wait: tuple[psycopg.Connection[Any], int] | None = None  # with its socket
+        self._suspect: Delivery | None = None  # which the last pop has brought
+        self._paused_until = self._popped_at = 0.0
+        self._is_outage = False
+
+    def consume(self, queues: list[str]) -> None:
+        """Change the queues, and give back what was popped ahead from any other."""
+        self.queues = [queue for queue in queues if queue not in self._routes.refused]
+
+        # The server logs a wait whose client leaves, so let one finish that is about to.
+        if self._wait is not None and any_readable([self._wait[1]], 0.05):
+            with contextlib.suppress(psycopg.OperationalError):
+                self._is_waiting()
+        self._end_wait()
+        for each in [each for each in self._popped if each.queue not in queues]:
+            self._popped.remove(each)
+            self._leases.answer(each.tag, RELEASE)
+        self._loop.wake()
+
+    def next(self, prefetch: int) -> Delivery | None:
+        """Return a message, if there is one. No more than `prefetch` are held, unless that is 0.
+
+        Celery must not hear of an outage: it would forget its tasks, and they would run twice.
+        """
+        if not self._popped and self.queues and time.monotonic() >= self._paused_until:
+            try:
+                self._fetch(prefetch)
+            except (Unavailable, psycopg.OperationalError) as error:
+                if not self._is_outage:
+                    log.warning("the broker is not available, trying again: %s", error)
+                self._is_outage = True
+                self._pause()
+            except psycopg.errors.UndefinedObject:
+                self._declare_again()
+        return self._popped.popleft() if self._popped else None
+
+    def _pause(self) -> None:
+        self._end_wait()
+        self._paused_until = time.monotonic() + _PAUSE
+
+    def _declare_again(self) -> None:
+        """A queue was dropped, by an operator or because its lifetime has passed in an outage."""
+        self._pause()
+        try:
+            for queue in self.queues:
+                self._routes.store(queue)
+        except Unavailable:
+            return  # The next pop will miss the queue again.
+        self.consume(self.queues)
+
+    def _fetch(self, prefetch: int) -> None:
+        self._leases.send_unsent()
+        held, suspect = self._leases.held, self._suspect
+        room = min(prefetch - len(held), _BATCH_MAX) if prefetch else _BATCH_MAX
+        if self._is_waiting() or room <= 0 or (suspect and suspect.tag in held):
+            return
+
+        # Quick tasks share a pop: while less than half of the places are free, it waits a moment.
+        if 0 < prefetch < 2 * len(held) and time.monotonic() < self._popped_at + _REFILL_AFTER:
+            return
+        queues = random.sample(self.queues, len(self.queues))
+        if suspect and suspect.queue in queues:
+            # A retry comes first in its queue, but other queues could keep this worker busy.
+            queues, room = [suspect.queue], 1
+        popped = self._leases.pop(queues, room)
+        self._is_outage, self._popped_at = False, time.monotonic()
+        self._popped.extend(self._isolate_suspect(popped))
+        if not popped:
+            self._begin_wait()
+
+    def _isolate_suspect(self, popped: list[Delivery]) -> list[Delivery]:
+        """A suspect is only ever held alone. So only a task that kills its worker dies of it."""
+        self._suspect = next((each for each in popped if self._leases.is_suspect(each)), None)
+        if self._suspect is None:
+            return popped
+        is_idle = len(self._leases.held) == len(popped)
+        kept = [self._suspect] if is_idle else []
+        for each in popped:
+            if each not in kept:
+                self._leases.answer(each.tag, RELEASE)
+        if not is_idle:
+            self._pause()
+        return kept
+
+    def _begin_wait(self) -> None:
+        db = self._database.take()
+        self._wait = db, db.fileno()
+        self._loop.watch(db.fileno())
+
+        # The queues that one wait cannot name are polled.
+        seconds = 2 if len(self.queues) <= QUEUES_MAX else 0.2
+        seconds = max(min(seconds, self._loop.seconds_left()), 0.001)
+        arguments = f"{text_array(self.queues[:QUEUES_MAX])}, interval '{seconds:f} s'"
+        sql = f"CALL {self._database.extension.prefix}queue_wait({arguments})"
+        db.pgconn.send_query(sql.encode())
+
+    def _is_waiting(self) -> bool:
+        if self._wait is None:
+            return False
+        driver = self._wait[0].pgconn
+        driver.consume_input()
+        while not driver.is_busy():
+            result = driver.get_result()
+            if result is None:
+                self._end_wait()
+                return False
+            if result.status == psycopg.pq.ExecStatus.FATAL_ERROR:
+                self._pause()  # If the cause matters, the next pop reports it.
+                break
+        return True
+
+    def _end_wait(self) -> None:
+        if self._wait is not None:
+            (db, socket), self._wait = self._wait, None
+            self._loop.unwatch(socket)
+            if db.pgconn.transaction_status == psycopg.pq.TransactionStatus.IDLE:
+                self._database.give_back(db)
+            else:
+                db.close()

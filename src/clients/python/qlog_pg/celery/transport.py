@@ -1,0 +1,290 @@
+"""The classes that Kombu calls."""
+
+from __future__ import annotations
+
+import atexit
+import contextlib
+import math
+import os
+import re
+import sys
+import threading
+import uuid
+from typing import Any, Callable
+from urllib.parse import unquote
+
+import psycopg
+from kombu.transport import TRANSPORT_ALIASES, base, virtual
+from kombu.utils.json import loads
+
+from ..time.durations import as_seconds
+from .database import Unavailable, database_at, log, warn_once
+from .fetching import Fetcher
+from .leases import ACK, REJECT, RELEASE, REQUEUE, UNREADABLE, Delivery, Leases
+from .loop import Loop
+from .routes import NO_CONTROL, PRIVATE_NAME, Routes
+from .sending import send_other, send_task
+
+_PASSWORD = re.compile(r"^(\w+://[^:@/]*):([^@/]*)(?=@)")
+
+# To hide a password, `celery report` and `inspect conf` look for a transport by the URL alone.
+for _scheme in ("postgresql", "postgres"):
+    TRANSPORT_ALIASES.setdefault(_scheme, "qlog_pg.celery:Transport")
+
+
+class Channel(virtual.Channel):  # type: ignore[misc]
+    do_restore = False  # close() releases the messages. Kombu would push copies.
+
+    def __init__(self, transport: Transport, **options: Any) -> None:
+        super().__init__(transport, **options)
+        self._transport, self._routes = transport, transport.routes
+        self._run = transport.database.run
+        self._takers: dict[str, tuple[str, bool, Callable[[Any], object]]] = {}  # by consumer tag
+        self.leases = Leases(transport.database, transport.lease)
+        self.fetcher = Fetcher(transport.database, self._routes, self.leases, transport.loop)
+
+    def _name(self, queue: str) -> str:
+        """Workers of the same name must not share commands, nor get those of their predecessor."""
+        is_for_commands = queue.endswith(".pidbox") and "@" in queue
+        return self._transport.own_prefix + queue if is_for_commands else queue
+
+    def _store(self, queue: str) -> None:
+        try:
+            self._routes.store(queue)
+        except Unavailable:
+            # A worker declares its queue for commands again after a failed reply. The error would
+            # make it forget its tasks, and the next renewal stores that queue anyway.
+            if not queue.startswith(self._transport.own_prefix):
+                raise
+
+    def prepare_queue_arguments(self, arguments: Any, **options: Any) -> Any:
+        return base.to_rabbitmq_queue_arguments(arguments, **options)
+
+    def _new_queue(self, queue: str, **options: Any) -> None:
+        name = self._name(queue)
+
+        # A Broadcast calls itself durable, although no later process knows its name.
+        is_transient = not options.get("durable") or name.startswith("bcast.")
+        is_private = is_transient and options.get("auto_delete") and PRIVATE_NAME.search(name)
+        if is_private or name != queue:
+            wanted = (options.get("arguments") or {}).get("x-expires", 0) / 1000
+            self._routes.lifetimes[name] = max(wanted, 2 * self._transport.lease)
+        self._store(name)
+
+    def _pattern(self, exchange: str, key: str | None) -> str:
+        """Return a regular expression for the routing keys that a binding accepts."""
+        kind = self.typeof(exchange)
+        if kind.type == "topic":
+            return str(kind.key_to_pattern(key or ""))
+        return "" if kind.type == "fanout" else re.escape(key or "") + "$"
+
+    def queue_bind(self, queue: str, exchange: str = "", routing_key: str = "", **_: Any) -> None:
+        if exchange:
+            pairs = self._routes.bindings.setdefault(self._name(queue), set())
+            pairs.add((exchange, self._pattern(exchange, routing_key)))
+            self._store(self._name(queue))
+
+    def queue_unbind(self, queue: str, exchange: str = "", routing_key: str = "", **_: Any) -> None:
+        self._routes.unbind(self._name(queue), exchange, self._pattern(exchange, routing_key))
+
+    def queue_delete(
+        self, queue: str, if_unused: bool = False, if_empty: bool = False, **_: Any
+    ) -> None:
+        is_used = if_unused and self._figure(queue, "waiting + leased")
+        if not is_used and not (if_empty and self._figure(queue, "depth + delayed + dead")):
+            self._routes.drop(self._name(queue))
+
+    def _figure(self, queue: str, expression: str) -> int:
+        """Return 0 if the queue is missing."""
+        sql = f"SELECT {expression} FROM qlog.qlog_stat_queues WHERE queue = %(queue)s"
+        return sum(figure for (figure,) in self._run(sql, queue=self._name(queue)))
+
+    def _has_queue(self, queue: str, **_: Any) -> bool:
+        return bool(self._figure(queue, "1"))
+
+    def _size(self, queue: str) -> int:
+        # Each declaration asks, and that of a queue for commands must succeed in an outage.
+        return self._figure(queue, "ready") if self._name(queue) == queue else 0
+
+    def _purge(self, queue: str) -> int:
+        return self._figure(queue, "qlog.queue_cancel_delayed(queue) + qlog.queue_purge(queue)")
+
+    def basic_publish(self, message: Any, exchange: str, routing_key: str, **_: Any) -> None:
+        self._inplace_augment_message(message, exchange, routing_key)
+        if message["properties"].get("priority"):
+            warn_once("qlog ignores priorities; give urgent tasks a queue and workers of their own")
+        is_task = "task" in message["headers"]
+        queues = self._routes.queues_for(exchange, routing_key or "") if exchange else [routing_key]
+        for queue in queues:
+            if is_task:
+                send_task(self._transport.database, queue, message, self._transport.django_alias)
+            else:
+                send_other(self._transport.database, self._routes, queue, message)
+        if not queues and is_task:
+            route = f'the exchange "{exchange}" with the key "{routing_key}"'
+            if not self._routes.has_table():
+                raise LookupError(f"sending to {route} needs privileges on qlog_celery.binding")
+            log.warning("a task is discarded, because no queue is bound to %s", route)
+        elif not queues and exchange.endswith(".pidbox") and not self._routes.has_table():
+            warn_once(NO_CONTROL)
+
+    def basic_consume(
+        self, queue: str, no_ack: bool, callback: Any, consumer_tag: str, **_: Any
+    ) -> None:
+        self._transport.start_keeping()
+        self._takers[consumer_tag] = self._name(queue), no_ack, callback
+        self.fetcher.consume([name for name, _, _ in self._takers.values()])
+
+    def basic_cancel(self, consumer_tag: str) -> None:
+        if self._takers.pop(consumer_tag, None):
+            self.fetcher.consume([name for name, _, _ in self._takers.values()])
+
+    def basic_get(self, queue: str, no_ack: bool = False, **_: Any) -> Any:
+        self._transport.start_keeping()
+        while popped := self.leases.pop([self._name(queue)], 1):
+            if message := self._message(popped[0], no_ack):
+                return message
+        return None
+
+    def deliver(self) -> bool:
+        delivery = self.fetcher.next(self.qos.prefetch_count)
+        if delivery is None:
+            return False
+        for queue, no_ack, callback in self._takers.values():
+            if queue == delivery.queue:
+                if message := self._message(delivery, no_ack):
+                    callback(message)
+                return True
+        self.leases.answer(delivery.tag, RELEASE)  # A signal has ended the consumer during the pop.
+        return True
+
+    def _message(self, delivery: Delivery, no_ack: bool) -> Any:
+        try:
+            fields = loads(delivery.text)
+            fields["properties"]["delivery_tag"] = delivery.tag
+            fields["properties"]["delivery_info"]["redelivered"] = delivery.attempt > 1
+            message = self.Message(fields, channel=self)
+        except (ValueError, TypeError, LookupError, AttributeError) as error:
+            log.warning("a message of %s is not Celery's: %r", delivery.queue, error)
+            self.leases.answer(delivery.tag, UNREADABLE)
+            return None
+        if no_ack:
+            self.leases.answer(delivery.tag, ACK)
+        return message
+
+    def basic_ack(self, delivery_tag: str, multiple: bool = False) -> None:
+        self.leases.answer(delivery_tag, ACK)
+        self._transport.loop.wake()
+
+    def basic_reject(self, delivery_tag: str, requeue: bool = False) -> None:
+        self.leases.answer(delivery_tag, REQUEUE if requeue else REJECT)
+        self._transport.loop.wake()
+
+    def close(self) -> None:
+        if not self.closed and self._transport.consumer_pid == os.getpid():
+            self._takers.clear()
+            self.fetcher.consume([])
+            self.leases.release_all()
+        super().close()
+
+
+class Transport(virtual.Transport):  # type: ignore[misc]
+    """Its URL is one of libpq, and its options are `lease` and `django`."""
+
+    Channel = Channel
+    driver_type = "qlog"  # With "sql", Celery would send no events.
+    driver_name = "psycopg"
+    can_parse_url = True
+    connection_errors = (*virtual.Transport.connection_errors, Unavailable)
+    recoverable_connection_errors = connection_errors
+    implements = virtual.Transport.implements.extend(
+        asynchronous=True, exchange_type=frozenset(["direct", "topic", "fanout"])
+    )
+
+    def __init__(self, client: Any, **options: Any) -> None:
+        super().__init__(client, **options)
+        self.lease = as_seconds("lease", client.transport_options.get("lease", "60 s"))
+        if not 1 <= self.lease < math.inf:
+            raise ValueError("the option lease must be at least 1 s, and finite")
+        self.django_alias: str | None = client.transport_options.get("django")
+        self.own_prefix = f"{uuid.uuid4().hex[:8]}."
+        self.consumer_pid: int | None = None  # A forked child leaves its parent's messages alone.
+        self.loop = Loop(self._deliver_next, self._is_holding)
+        self._closed = threading.Event()
+
+        # A new worker asks the others for their revoked tasks only on the brokers in this set.
+        if mingle := sys.modules.get("celery.worker.consumer.mingle"):
+            mingle.Mingle.compatible_transports.add(self.driver_type)
+
+    def driver_version(self) -> str:
+        return str(psycopg.__version__)
+
+    def as_uri(self, uri: str | None, include_password: bool = False, mask: str = "**") -> str:
+        if include_password or not uri:
+            return uri or ""
+        return re.sub(r"(?<=password=)[^&]*", mask, _PASSWORD.sub(rf"\1:{mask}", uri))
+
+    def establish_connection(self) -> Any:
+        client = self.client
+        if not re.match("postgres(ql)?://", client.hostname or ""):
+            raise ValueError("with qlog's transport, broker_url must begin with postgresql://")
+
+        # `celery inspect stats` shows the host name, which here is the whole URL.
+        if found := _PASSWORD.match(client.hostname):
+            client.password = unquote(found[2])
+            client.hostname = _PASSWORD.sub(r"\1", client.hostname)
+        self.database = database_at(client.hostname, client.password)
+        self.database.run("SELECT 1")
+        self.routes = Routes(self.database)
+        return super().establish_connection()
+
+    def register_with_event_loop(self, connection: Any, hub: Any) -> None:
+        self.loop.attach(hub)
+
+    def drain_events(self, connection: Any, timeout: float | None = None) -> None:
+        self.loop.drain(timeout)
+
+    def _deliver_next(self) -> bool:
+        # Every channel gets its turn, so that a backlog of tasks holds up no command.
+        return any([channel.deliver() for channel in self.channels.copy()])
+
+    def _is_holding(self) -> bool:
+        return any(channel.leases.held for channel in self.channels)
+
+    def start_keeping(self) -> None:
+        if self.consumer_pid is None:
+            self.consumer_pid = os.getpid()
+            atexit.register(self.close_connection, self)  # A cold shutdown closes nothing.
+            for chore in (self._renew_leases, self._renew_queues):
+                threading.Thread(target=self._repeat, args=[chore], daemon=True).start()
+
+    def _repeat(self, chore: Callable[[], None]) -> None:
+        """Each chore has a thread, because a task may block the loop, and a lock a chore."""
+        while not self._closed.wait(self.lease / 4):
+            try:
+                chore()
+            except Exception as error:
+                log.warning("could not renew leases or queues: %s", error)
+
+    def _renew_leases(self) -> None:
+        for channel in self.channels.copy():
+            channel.leases.keep()
+
+    def _renew_queues(self) -> None:
+        for channel in self.channels.copy():
+            for queue in channel.fetcher.queues:
+                if queue in self.routes.lifetimes:
+                    self.routes.store(queue)
+        self.routes.drop_abandoned()
+
+    def close_connection(self, connection: Any) -> None:
+        atexit.unregister(self.close_connection)
+        super().close_connection(connection)
+        if self.consumer_pid in (None, os.getpid()):
+            self._closed.set()
+            self.loop.detach()
+            with contextlib.suppress(Unavailable):
+                for queue in self.routes.lifetimes.copy():
+                    if queue.startswith(self.own_prefix):
+                        self.routes.drop(queue)
+        self.database.close_idle()

@@ -1,0 +1,87 @@
+"""Gives each test an application with a new queue, and starts its workers. QlogPackages.pm sets the variables."""
+import contextlib
+import json
+import os
+import signal
+import subprocess
+import sys
+import time
+import uuid
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlencode
+
+import psycopg
+import pytest
+from shop import make_app
+
+PATIENCE = int(os.environ["PG_TEST_TIMEOUT_DEFAULT"])
+ADMIN = {**psycopg.conninfo.conninfo_to_dict(os.environ["QLOG_ADMIN"]), "dbname": os.environ["PGDATABASE"]}
+
+
+def direct_url(user: str) -> str:
+    return "postgresql://?" + urlencode({**ADMIN, "user": user})
+
+
+def until(condition: Callable[[], object]) -> None:
+    end = time.monotonic() + PATIENCE
+    while not condition():
+        assert time.monotonic() < end, "gave up waiting"
+        time.sleep(0.1)
+
+
+class Shop:
+    def __init__(self, folder: Path) -> None:
+        self.folder, self.queue = folder, "q" + uuid.uuid4().hex[:8]
+        self.processes: list[subprocess.Popen[bytes]] = []
+        self.admin = psycopg.connect(**ADMIN, autocommit=True)
+        (folder / "runs").touch()
+        self.configure()
+
+    def configure(self, **settings: Any) -> None:
+        self.settings = {"queue": self.queue, "folder": str(self.folder), **settings}
+        self.app = make_app(**self.settings)
+
+    def sql(self, statement: str) -> list[Any]:
+        """QUEUE stands for the name of the test's queue."""
+        cursor = self.admin.execute(statement.replace("qlog.", os.environ["QLOG_SCHEMA"] + ".").replace("QUEUE", self.queue))
+        return cursor.fetchall() if cursor.description else []
+
+    def send(self, task: str, *arguments: object, **options: Any) -> Any:
+        return self.app.tasks[task].apply_async(arguments, **options)
+
+    def start(self, *arguments: str) -> "subprocess.Popen[bytes]":
+        environment = {**os.environ, "SHOP": json.dumps(self.settings), "PYTHONPATH": f"{Path(__file__).parent}:{os.environ['PYTHONPATH']}"}
+        with open(self.folder / "log", "a") as log:
+            self.processes.append(subprocess.Popen([sys.executable, "-m", "celery", "-q", "-A", "shop", *arguments], cwd=self.folder,
+                                                   env=environment, stdout=log, stderr=log, start_new_session=True))
+        return self.processes[-1]
+
+    def worker(self, pool: str, *more: str) -> "subprocess.Popen[bytes]":
+        return self.start("worker", "--pool", pool, "--concurrency=2", "--hostname=w@test", *more)
+
+    def runs(self) -> list[str]:
+        return sorted((self.folder / "runs").read_text().split())
+
+    def log(self) -> str:
+        return (self.folder / "log").read_text()
+
+    def states(self) -> list[str]:
+        return [state for state, in self.sql("SELECT state FROM qlog.qlog_messages WHERE queue = 'QUEUE' ORDER BY 1")]
+
+    def ping(self) -> list[Any]:
+        return self.app.control.ping(limit=1, timeout=PATIENCE)
+
+
+@pytest.fixture
+def shop(tmp_path: Path) -> Iterator[Shop]:
+    made = Shop(tmp_path)
+    yield made
+    for process in made.processes:
+        if process.poll() is None:
+            os.killpg(process.pid, signal.SIGKILL)
+            process.wait()
+    with contextlib.suppress(FileNotFoundError):
+        print(made.log())
+    made.admin.close()

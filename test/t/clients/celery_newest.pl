@@ -1,0 +1,17 @@
+# The Python package's transport with the newest Celery, Kombu, Django and SQLAlchemy.
+# Only in a full run: it repeats celery_broker.pl with other libraries.
+# Needs: pgbouncer
+# Needs from conda-forge: python=3.12 celery=5.6.3 kombu=5.6.2 psycopg=3.3.3 django=6.0.3 sqlalchemy=2.1.4 pytest
+
+use strict;
+use warnings;
+
+use QlogPackages;
+use Test::More;
+
+plan skip_all => 'micromamba is not installed' unless $ENV{TEST_CONDA};
+
+local $ENV{PYTHONPATH} = "$ENV{TEST_INPUTS}/doc/clients/python";
+current_suites_ok(pytest("$ENV{TEST_CONDA}/bin/python"), "$ENV{TEST_INPUTS}/test/clients/celery_broker");
+
+done_testing();
