@@ -180,6 +180,12 @@ def tenants_block() -> str:
     return table(["figure", "qlog"], rows) + f"\n\n{origin('tenants')}"
 
 
+def waiting_block() -> str:
+    rows = ([name, f"{of['count']:,}", rounded(of["fresh"]), rounded(of["purge"]), rounded(of["start"])] for name, of in RESULTS["waiting"].items())
+    head = ["waiting work", "number", "fresh jobs a second vs. an empty server", "longest pop during a purge, ms", "from a kill to the first pop, s"]
+    return table(head, rows) + f"\n\n{origin('waiting')}"
+
+
 def handler_blocks() -> dict[str, str]:
     return {
         "handlers": table(["four workers", "jobs a second", "vs. the Node.js runner", "vs. a loop over pgmq"],
@@ -306,6 +312,8 @@ def main(directory: str) -> None:
             texts["celery_countdowns"] = countdowns_block()
         if "tenants" in RESULTS:
             texts["tenants"] = tenants_block()
+        if "waiting" in RESULTS:
+            texts["waiting"] = waiting_block()
         if "sections" in RESULTS:
             texts["ceilings"] = ceilings_block()
         if SETUPS.keys() & NEIGHBOURS.keys():
