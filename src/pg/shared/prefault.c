@@ -110,12 +110,21 @@ qlog_prefault_done(uint64 objects)
 	return objects < MANY_OBJECTS || qlog_state->mem.next_page <= used_touched + MANY_OBJECTS * QC_BUDGET_UNIT;
 }
 
+/* Return the bytes that prefault_used maps in all. */
+static uint64
+prefault_used_bytes(uint64 next)
+{
+	const QcMem *mem = &qlog_state->mem;
+
+	return mem->pages + next / QC_PAGE_SIZE * sizeof(QcPage) + (next - mem->first_page);
+}
+
 bool
 qlog_prefault_can_wait(uint32 messages)
 {
 	uint64		next = qlog_state->mem.next_page;
 
-	if (messages < MANY_OBJECTS || (unmapped_messages + messages) * MESSAGE_BYTES > next)
+	if (messages < MANY_OBJECTS || (unmapped_messages + messages) * MESSAGE_BYTES > prefault_used_bytes(next))
 		return false;
 	if (next > LARGE_BYTES)
 		return used_touched < next / 2;
