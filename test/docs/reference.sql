@@ -24,7 +24,7 @@ WITH member AS (
 	WHERE comment !~ '^Internal:'
 ), setting AS (
 	SELECT name, ARRAY[
-		CASE WHEN unit IN ('B', 'kB', 'MB') THEN pg_size_pretty(pg_size_bytes(boot_val || replace(' ' || unit, ' B', '')))
+		CASE WHEN unit IN ('B', 'kB', 'MB') AND boot_val <> '-1' THEN pg_size_pretty(pg_size_bytes(boot_val || replace(' ' || unit, ' B', '')))
 			WHEN unit IN ('ms', 's') THEN (
 				SELECT milliseconds / size || ' ' || symbol
 				FROM (VALUES (boot_val::bigint * CASE unit WHEN 's' THEN 1000 ELSE 1 END)) AS duration (milliseconds),
