@@ -1,10 +1,11 @@
 #!/usr/bin/perl
 # reference.pl FROM TO: reads the reference in the directory FROM, and writes it up to date into TO.
-# It needs a new cluster with the extension, which it finds by the PG* variables. "make reference" and a test run it.
+# It needs a new cluster with qlog and qlog_jobs, which it finds by the PG* variables. "make reference" and a test run it.
 #
 # The pages are written by hand, with a section "## name" for each function, view and type. This program fills in the
-# summaries from the COMMENTs, the signatures, the types of columns, the facts of settings, and the index.
+# summaries from the COMMENTs, the signatures, the errors, the types of columns, the facts of settings, and the index.
 # It fails if an object, argument, column or setting is not described, or no longer exists.
+# A routine's section must begin with an example, and then have its arguments, its errors and its privileges, before any subsection.
 #
 # An argument is described by an item "- `name`: ..." in its section, or among the common ones in reference.md. A column is
 # described by a row of a table. The words "arguments are as in `other`" and "columns are as in `other`" cover the rest.
@@ -31,7 +32,7 @@ my %variant = map { $_ => 1 } qw(queues queue_name queue_names fair payload_text
 my $usual_readers = qr/\n(?:A role sees the queues on which it has a privilege, and pg_monitor sees all|Only members of pg_monitor may read it)\./;
 
 # A name without an underscore looks like a word, so only its context in a COMMENT tells it.
-my $short_name = qr/(?<=up to )batch|(?<=With )snapshot|(?<=Either )payload|(?<=changed from )none|(?<=if )seq|undecided(?= is 0)/;
+my $short_name = qr/(?<=up to )batch|(?<=With )strict|(?<=With )snapshot|(?<=Either )payload|(?<=changed from )none|(?<=if )seq|undecided(?= is 0)/;
 
 sub slurp
 {
@@ -59,7 +60,7 @@ sub query
 	return $output;
 }
 
-sub short_types { return $_[0] =~ s/timestamp with time zone/timestamptz/gr }
+sub short_types { return $_[0] =~ s/timestamp with time zone/timestamptz/gr =~ s/double precision\[/float8[/gr }
 sub mark_names { return $_[0] =~ s/\b((?:qlog\.\w+|[a-z]+_\w+|$short_name)(?:\[\]|\([\w, ]*\))?)/`$1`/gr }
 sub names_in { return $_[0] =~ /`(\w+)`/g }
 sub listed_names { return map { names_in($_) } $_[0] =~ /^- ((?:`\w+`(?:, )?)+):/mg }
@@ -140,6 +141,26 @@ sub check_errors
 	return;
 }
 
+# Checks the order of a routine's section, and fills in its errors. The COMMENTs of qlog_jobs list none, so its pages have their own.
+sub renew_entry
+{
+	my ($name, $text) = @_;
+	my ($example, $rest) = $text =~ /\A```sql\n(.*?)^```\n(.*?)(?:^### |\z)/ms;
+	my ($errors) = map { comment_of($_) =~ /^Errors: (.*)\./m } @{ $forms{$name} };
+	my $usual_link = '[the usual ones](../reference.md#usual-errors)';
+
+	check_errors($name);
+	push @faults, "$name does not begin with an example of it" unless ($example // '') =~ /\b$name\(/;
+	push @faults, "$name does not end with its errors and privileges" unless ($rest // '') =~ /^\*\*Errors:\*\*.*\n\n\*\*Privileges:\*\* .+\n+\z/m;
+	return $text =~ s/^\*\*Errors:\*\*\K$/ only $usual_link./mr unless defined $errors;
+
+	# A comma within parentheses belongs to an explanation. The line on privileges explains 42501.
+	my @special = grep { !$usual{$_} && !/^42501/ } map { s/^and //r } split /, (?![^(]*\))/, $errors;
+	my $list = @special ? mark_names(join ', ', @special) . ', and' : 'only';
+
+	return $text =~ s/^\*\*Errors:\*\*\K.*/ $list $usual_link./mr;
+}
+
 # Returns what the catalog says about an object. The summary is that of its plain form.
 sub synopsis
 {
@@ -172,7 +193,7 @@ sub renew_section
 	};
 	my $typed = $rows =~ s/^\|([^|]*)\|[^|]*/"|$1| " . $types->($1) . ' '/mger;
 
-	check_errors($name);
+	$written = renew_entry($name, $written) if defined $forms->[0]{result};
 	compare_names("$name: argument", [ listed_names($written) ], [ real_names($name, 'arguments') ],
 		@common_arguments, $inherited->('arguments'));
 	compare_names("$name: column", [ map { names_in($_) } $rows =~ /^\|([^|]*)/mg ], [ keys %$columns ], $inherited->('columns'));

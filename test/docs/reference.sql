@@ -1,8 +1,11 @@
--- Returns the public objects and the settings of the extension as one JSON value, for reference.pl.
+-- Returns the public objects and the settings of qlog and qlog_jobs as one JSON value, for reference.pl.
 WITH member AS (
 	SELECT classid, objid, obj_description(objid, classid::regclass::name) AS comment
-	FROM pg_depend
-	WHERE deptype = 'e' AND refobjid = (SELECT oid FROM pg_extension WHERE extname = 'qlog')
+	FROM pg_depend JOIN pg_extension e ON e.oid = refobjid
+	WHERE deptype = 'e' AND (extname = 'qlog'
+		-- The overloads of qlog_jobs take the same arguments as their functions, in further types.
+		OR extname = 'qlog_jobs' AND (pg_identify_object(classid, objid, 0)).schema <> '_qlog_jobs'
+			AND obj_description(objid, classid::regclass::name) !~ '^Overload:')
 ), relation AS (
 	SELECT attrelid, json_object_agg(attname, format_type(atttypid, NULL)) AS columns
 	FROM pg_attribute WHERE attnum > 0 GROUP BY attrelid

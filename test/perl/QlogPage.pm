@@ -71,6 +71,12 @@ sub page_sql_ok
 
 		IPC::Run::run([ 'psql', '-Xq', $format, '-v', 'ON_ERROR_STOP=1', @role, '-d', $node->connstr($database), '-f', '-' ],
 			'<', \$code, '>', \my $printed, '2>', \my $errors);
+
+		# A comment such as "-- NOTICE:  text" shows the beginning of a message that the block must give.
+		foreach my $message ($block->{code} =~ /^-- ((?:NOTICE|ERROR):  .*)/mg)
+		{
+			ok($errors =~ s/.*\Q$message\E.*\n(?:(?:DETAIL|HINT):.*\n)*//, "$block->{place} gives its message");
+		}
 		is($errors =~ s/.*NOTICE:  installing required extension .*\n//r, '', "$block->{place} runs");
 		is($printed, $block->{output}, "$block->{place} gives what it says") if $block->{output} ne '';
 		is(comparable_tables($printed), comparable_tables($block->{tables}), "$block->{place} prints its tables")

@@ -2,7 +2,7 @@
  * fail.h
  *		The rule that chooses the answer to a failed job by its error. queue_fail() and the handlers share it.
  *
- * doc/reference/consume.md has the rule as a table. No lock may be held.
+ * doc/reference/failures.md has the rule as a table. No lock may be held.
  */
 #ifndef QLOG_SQL_FAIL_H
 #define QLOG_SQL_FAIL_H

@@ -510,7 +510,7 @@ xact_pre_commit(void)
 
 	/*
 	 * 1. Refuse a repeated acknowledgement that comes with other work. That work committed with
-	 * the first acknowledgement, and would happen twice (doc/contract.md).
+	 * the first acknowledgement, and would happen twice (doc/reference/consume.md).
 	 */
 	if (qlog_stage.nops > 0 || qlog_stage.nfinishes > 0 || FullTransactionIdIsValid(GetTopFullTransactionIdIfAny()) ||
 		qlog_late_writes_has_rows())

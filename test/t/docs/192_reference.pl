@@ -13,7 +13,9 @@ my $inputs = $ENV{TEST_INPUTS} or die 'TEST_INPUTS is not set';
 my $node = QlogNode->started('main', conf => ['fsync = off']);
 my $renewed = PostgreSQL::Test::Utils::tempdir;
 my @pages = map { "doc/reference/$_.md" } qw(push consume queue-views queues handlers server);
+my @pages_of_jobs = map { "doc/reference/$_.md" } qw(outcomes flows steps jobs);
 
+$node->sql('create extension qlog_jobs');
 local @ENV{qw(PGHOST PGPORT PGDATABASE)} = ($node->host, $node->port, 'postgres');
 ok(IPC::Run::run([ $^X, "$inputs/test/docs/reference.pl", "$inputs/doc", $renewed ], '2>', \my $faults), 'the generator runs');
 is($faults, '', 'the reference is complete');
@@ -23,17 +25,17 @@ foreach my $path ('reference.md', 'reference')
 	is($difference, '', qq{doc/$path is up to date ("make reference" renews it)});
 }
 
-# All pages run in one database, as they do for a reader. The pages of the views have no examples.
+# All pages run in one database, as they do for a reader.
 page_database($node, 'shop');
-$node->safe_psql('shop', 'create extension qlog_jobs');
-page_sql_ok($node, 'shop', $_, 'app') foreach grep { !/(?:queue-views|server)\.md$/ } @pages;
+$node->safe_psql('shop', 'create extension qlog_jobs schema qlog');
+page_sql_ok($node, 'shop', $_, 'app') foreach @pages_of_jobs, @pages;
 
 # The values of the required arguments, by name or else by type. An optional argument gets its printed default.
 my %value = (
 	queue => q{'q'}, role => q{'app'}, privilege => q{'pop'}, function => q{'md5(text)'}, option => q{'lease'}, value => q{'1 h'}, operations => q{'[]'},
 	payloads => q{'[]'}, ledger => 'NULL', message => q{(select m from qlog.queue_export('q') m limit 1)},
 	text => q{'other'}, json => q{'1'}, bigint => '1', uuid => 'gen_random_uuid()', timestamptz => 'now()', regrole => q{'app'},
-	'json[]' => q{'{1}'}, 'bytea[]' => q{'{1}'}, 'bigint[]' => q{'{}'}, 'uuid[]' => q{'{}'});
+	'json[]' => q{'{1}'}, 'bytea[]' => q{'{1}'}, 'bigint[]' => q{'{}'}, 'uuid[]' => q{'{}'}, 'text[]' => q{'{1}'}, interval => q{'1 ms'});
 
 # Returns a statement that passes all arguments of a signature: the queue by position, and each other one by its name and type.
 sub call_of
@@ -86,5 +88,10 @@ my %refused = (queue_create => '42710', queue_push_row => '39P01', handler_run =
 
 is_deeply(\%states, { map { $_ => $refused{$_} // '00000' } keys %calls }, 'each of the ' . keys(%calls) . ' signatures can be called as printed')
   or diag $errors;
+
+# The sample values name no job or flow, so many routines of qlog_jobs refuse them. But each call must find exactly one routine.
+my %calls_of_jobs = map { call_of($_->{code}) } map { page_blocks($_, 'text') } @pages_of_jobs;
+(undef, $printed, $errors) = $node->psql('shop', join('', map { "$_;\n\\echo state: :SQLSTATE\n" } sort values %calls_of_jobs), on_error_stop => 0);
+is(scalar(grep { !/^42(?!704)/ } $printed =~ /^state: (\w+)$/mg), scalar keys %calls_of_jobs, 'so can the signatures of qlog_jobs') or diag $errors;
 $node->stop;
 done_testing();

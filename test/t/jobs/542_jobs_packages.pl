@@ -48,7 +48,7 @@ example_ok(page_blocks('doc/howto/outcomes.md', 'js'), 'node', 'page.mjs');
 
 # The page on long jobs has a database of its own.
 page_database($node, 'long');
-page_sql_ok($node, 'long', $_, 'app') foreach 'doc/howto/long-jobs.md', 'doc/reference/jobs.md';
+page_sql_ok($node, 'long', 'doc/howto/long-jobs.md', 'app');
 foreach my $n (0 .. 2)
 {
 	local $ENV{PGDATABASE} = 'long';
