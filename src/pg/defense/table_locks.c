@@ -18,16 +18,14 @@
 #include "miscadmin.h"
 #include "storage/lock.h"
 #include "utils/acl.h"
-#include "utils/inval.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 
 #include "pg/base/compat.h"
 #include "pg/catalog/extension.h"
 #include "pg/catalog/owners.h"
+#include "pg/defense/triggers.h"
 #include "pg/xact/two_phase.h"
-
-static uint64 changes;			/* of relations; 0 until the callback is registered */
 
 /* Add the relations that a view reads to a list, unless it has them already. */
 static List *
@@ -55,15 +53,6 @@ locks_add_sources(List *relations, Oid view)
 		}
 	}
 	return relations;
-}
-
-/* The relcache callback. It also runs for each relation that is created or dropped. */
-static void
-locks_count_change(Datum arg, Oid relation)
-{
-	(void) arg;
-	(void) relation;
-	changes++;
 }
 
 /* Add the relations of an extension to a list. */
@@ -95,15 +84,10 @@ locks_list_guarded(void)
 {
 	static List *guarded;
 	static uint64 listed_at;	/* the value of `changes` */
+	uint64		changes = qlog_relation_changes();
 
-	if (changes == 0)
-	{
-		CacheRegisterRelcacheCallback(locks_count_change, (Datum) 0);
-		changes++;
-	}
 	if (listed_at != changes)
 	{
-		uint64		began_at = changes;
 		List	   *relations = locks_add_members(qlog_two_phase_relations(), qlog_extension_oid());
 		MemoryContext caller;
 
@@ -113,7 +97,7 @@ locks_list_guarded(void)
 		MemoryContextSwitchTo(caller);
 		list_free(guarded);
 		guarded = relations;
-		listed_at = began_at;
+		listed_at = changes;
 	}
 	return guarded;
 }

@@ -35,6 +35,7 @@ typedef struct Membership
 
 /* Each write to any table with triggers asks whether that table is ours. */
 static HTAB *memberships = NULL;
+static uint64 relation_changes = 1;
 
 /* The OIDs of the triggers and foreign keys of which this process has warned. */
 static List *reported = NIL;
@@ -53,6 +54,7 @@ triggers_forget(Datum arg, Oid relation)
 	Membership *entry;
 
 	(void) arg;
+	relation_changes++;
 	if (OidIsValid(relation))
 	{
 		(void) hash_search(memberships, &relation, HASH_REMOVE, NULL);
@@ -61,6 +63,25 @@ triggers_forget(Datum arg, Oid relation)
 	hash_seq_init(&scan, memberships);
 	while ((entry = hash_seq_search(&scan)) != NULL)
 		(void) hash_search(memberships, &entry->relation, HASH_REMOVE, NULL);
+}
+
+static void
+triggers_watch_relations(void)
+{
+	if (memberships == NULL)
+	{
+		HASHCTL		options = {.keysize = sizeof(Oid), .entrysize = sizeof(Membership)};
+
+		memberships = hash_create("qlog relations with triggers", 16, &options, HASH_ELEM | HASH_BLOBS);
+		CacheRegisterRelcacheCallback(triggers_forget, (Datum) 0);
+	}
+}
+
+uint64
+qlog_relation_changes(void)
+{
+	triggers_watch_relations();
+	return relation_changes;
 }
 
 /*
@@ -73,13 +94,7 @@ qlog_triggers_guards(Oid relation)
 	Membership *entry;
 	bool		is_ours;
 
-	if (memberships == NULL)
-	{
-		HASHCTL		options = {.keysize = sizeof(Oid), .entrysize = sizeof(Membership)};
-
-		memberships = hash_create("qlog relations with triggers", 16, &options, HASH_ELEM | HASH_BLOBS);
-		CacheRegisterRelcacheCallback(triggers_forget, (Datum) 0);
-	}
+	triggers_watch_relations();
 	entry = hash_search(memberships, &relation, HASH_FIND, NULL);
 	if (entry != NULL)
 		return entry->is_ours;

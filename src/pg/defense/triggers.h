@@ -40,6 +40,12 @@ extern Oid	qlog_triggers_screen(EState *executor);
 /* Is this relation a member of one of qlog's extensions? */
 extern bool qlog_triggers_guards(Oid relation);
 
+/*
+ * Return a number above 0 that rises whenever a relation changes. PostgreSQL has room for only ten
+ * relcache callbacks in a process, so this room shares one.
+ */
+extern uint64 qlog_relation_changes(void);
+
 /* Raise 42501 if the event, such as TRIGGER_TYPE_TRUNCATE, would fire a trigger that must not run. */
 extern void qlog_triggers_check(Oid relation, int event);
 
