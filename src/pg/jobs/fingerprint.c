@@ -61,7 +61,7 @@ fingerprint_of_message(const QlogBacklogRow *found)
 		appendStringInfoString(row, TextDatumGetCString(DirectFunctionCall2(binary_encode, digest, CStringGetTextDatum("hex"))));
 	}
 	appendStringInfoChar(row, ',');
-	if (found->partition.text != NULL)
+	if (found->partition.text !=NULL)
 		fingerprint_append(row, found->partition.text, found->partition.len);
 	appendStringInfoChar(row, ',');
 	if (has_content && (message->flags & QC_FRAME_HEADERS) != 0)
