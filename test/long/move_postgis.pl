@@ -5,12 +5,12 @@
 use strict;
 use warnings;
 
-use QlogMove;
+use QlogBlueGreen;
 use QlogOperator;
 use Test::More;
 
-my ($blue, $green) = map { QlogOperator->initdb($_)->set(@QlogMove::settings)->start } qw(blue green);
-my $move = QlogMove->between($blue, $green);
+my ($blue, $green) = map { QlogOperator->initdb($_)->set(@QlogBlueGreen::settings)->start } qw(blue green);
+my $move = QlogBlueGreen->between($blue, $green);
 my $contents = q{select count(*), max(srid) from spatial_ref_sys; select st_asewkt(spot) from shops; select name from topology.topology;
 	select payload from qlog_messages; show search_path};
 

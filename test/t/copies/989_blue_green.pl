@@ -12,19 +12,19 @@ use warnings;
 use File::Basename qw(dirname);
 use PostgreSQL::Test::Utils;
 use QlogEveryState;
-use QlogMove;
+use QlogBlueGreen;
 use QlogOperator;
 use QlogTwin;
 use Test::More;
 
 my @newer = map { (install_path => dirname((run_command([ $_, '--bindir' ]))[0])) } $ENV{QLOG_UPGRADE_PG_CONFIG} // ();
-my @settings = @QlogMove::settings;
+my @settings = @QlogBlueGreen::settings;
 my $blue = QlogOperator->initdb('blue')->set(@settings)->start;
 my $green = QlogOperator->initdb('green', @newer)->set(@settings)->start;
 
 note join ' to ', map { $_->sql('show server_version') } $blue, $green;
 
-my $move = QlogMove->between($blue, $green);
+my $move = QlogBlueGreen->between($blue, $green);
 
 # ------------------------------------------------------------------------------------------------
 # Blue

@@ -8,7 +8,7 @@ use strict;
 use warnings;
 
 use PostgreSQL::Test::Utils;
-use QlogMove;
+use QlogBlueGreen;
 use QlogOperator;
 use QlogPage;
 use Test::More;
@@ -16,7 +16,7 @@ use Test::More;
 my $shop = q{Ann's "shop"};
 my $sites = PostgreSQL::Test::Utils::tempdir;
 
-sub server { return QlogOperator->initdb($_[0])->set(@QlogMove::settings, "qlog.checkpoint_directory = '$sites/$_[0]'")->start; }
+sub server { return QlogOperator->initdb($_[0])->set(@QlogBlueGreen::settings, "qlog.checkpoint_directory = '$sites/$_[0]'")->start; }
 sub shop { return $_[0]->safe_psql($shop, $_[1]); }
 sub order_as_app { return ($_[0]->psql($shop, 'select place()', extra_params => [qw(-U app)]))[2]; }
 
@@ -37,14 +37,14 @@ $blue->stop;
 system_or_bail('cp', '-a', $blue->qlog_dir, "$sites/older");
 $blue->start;
 
-my $move = QlogMove->between($blue, $green);
+my $move = QlogBlueGreen->between($blue, $green);
 
 subtest 'before anything is changed' => sub {
-	my $help = QlogMove->between($blue, $green)->succeeds(['--help'], qr/^Usage:/m, 'there is a help');
+	my $help = QlogBlueGreen->between($blue, $green)->succeeds(['--help'], qr/^Usage:/m, 'there is a help');
 	my @documented = map { $_->{code} =~ /(--[a-z-]+|(?<=qlog_move )\w+)/g } page_blocks('doc/operations/blue-green.md', 'sh');
 
 	is_deeply([ grep { $help !~ /^ +$_[= ]/m } @documented ], [], "it has the page's commands and options");
-	QlogMove->between($green, $blue)->fails(['prepare'], qr/Green must be a new cluster, but it has the database "\Q$shop\E"/, 'swapped servers are refused');
+	QlogBlueGreen->between($green, $blue)->fails(['prepare'], qr/Green must be a new cluster, but it has the database "\Q$shop\E"/, 'swapped servers are refused');
 	$move->fails(['switch'], qr/green is not prepared/, 'a switch needs a prepared green');
 	$move->fails([qw(check --blue-ssh=other-host)], qr/postmaster.pid cannot be found on other-host/, "a host that is not blue's is refused");
 	$move->fails([qw(prepare --blue-ssh=)], qr/Give table public.orders .* a primary key/, 'a table whose updates would fail is refused');
@@ -110,7 +110,7 @@ subtest 'blue is started by mistake' => sub {
 
 subtest 'a rehearsal' => sub {
 	my $stage = server('stage');
-	my $rehearsal = QlogMove->between($blue, $stage);
+	my $rehearsal = QlogBlueGreen->between($blue, $stage);
 
 	$blue->stop->set('qlog.max_handler_workers = 0')->start;
 	shop($blue, q{set role app; create function bill(p jsonb) returns void language sql as 'select'; select handler_set('billing', 'bill')});
