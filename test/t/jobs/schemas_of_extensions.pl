@@ -77,7 +77,9 @@ foreach my $version (split /\n/, $node->sql(q{select version from pg_available_e
 	$node->sql("drop schema $odd; alter schema aside rename to $odd");
 }
 $node->sql("drop extension qlog_jobs; create extension qlog_jobs schema $odd version '1.7'; alter schema $odd rename to jobs");
-is(told('alter extension qlog_jobs update; call jobs.job_upkeep()'), '', 'an update makes the functions use the new name');
+is($node->sqlstate('alter extension qlog_jobs update'), '55000', 'an update under the new name is refused');
+is(told("alter schema jobs rename to $odd; alter extension qlog_jobs update; call $odd.job_upkeep()"), '', 'and works under the old one');
+$node->sql("drop extension qlog_jobs; alter schema $odd rename to jobs; create extension qlog_jobs schema jobs");
 
 # ---- A standby replays no lock on an extension
 
