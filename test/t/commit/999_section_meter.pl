@@ -50,13 +50,13 @@ is_deeply(least_holds('select 1'), [ 0, 0, 0 ], 'a statement without queues hold
 is_deeply(least_holds(q{select queue_push('q', '1')}), [ 3, 0, 1 ], 'a replicated push takes the turn, and leaves its write for later');
 is_deeply(least_holds(q{select queue_push('local', '1')}), [ 3, 1, 0 ], 'a push that is not replicated writes, and needs no turn');
 
-# Starts a session, and returns its handle when it sleeps in a wait of this type.
+# Starts a session, and returns its handle when it sleeps in a wait whose type matches.
 sub blocked
 {
 	my ($name, $type, $sql) = @_;
 	my $handle = IPC::Run::start([ 'psql', '-XAtq', '-d', $node->connstr('postgres') . " application_name=$name", '-c', $sql ], '<', \undef, '>', \my $out);
 
-	$node->poll_sql("select count(*) > 0 from pg_stat_activity where application_name = '$name' and wait_event_type = '$type'")
+	$node->poll_sql("select count(*) > 0 from pg_stat_activity where application_name = '$name' and wait_event_type ~ '$type'")
 	  or die "$name does not wait";
 	return $handle;
 }
@@ -77,9 +77,10 @@ my $sums = after_the_pause($node->stop_at('before-wal-insert', q{select queue_pu
 cmp_ok($sums->{'turn in the WAL'}{longest}, '>=', $PAUSE_NS, 'a push behind a stopped ticket waits for the turn');
 cmp_ok($sums->{'turn in the WAL'}{waited}, '>=', $sums->{'turn in the WAL'}{longest}, 'the sum includes the longest wait');
 
+# A background worker may begin to write first. It then holds the write lock, and the session waits for that.
 $sums = after_the_pause(
 	$node->stop_at('after-reserve', q{select queue_push('local', '1')}),
-	blocked('writer', 'Extension', q{select queue_push('local', '1')}),
+	blocked('writer', 'Extension|LWLock', q{select queue_push('local', '1')}),
 	blocked('reader', 'LWLock', q{select queue_pop('other')}));
 cmp_ok($sums->{'write lock'}{held}, '>=', $PAUSE_NS, 'a writer holds the write lock until the entry before its own is filled');
 cmp_ok($sums->{'write lock'}{longest}, '>=', $PAUSE_NS, 'a pop waits for that lock meanwhile');
