@@ -317,6 +317,13 @@ LANGUAGE c STRICT AS '$libdir/qlog', 'qlog_jobs_fingerprint';
 CREATE FUNCTION _qlog_jobs.job_records_json(lease_id bigint, id uuid) RETURNS json
 LANGUAGE plpgsql AS $$
 BEGIN
+    -- A role that may not call job_records gets the error of that call.
+    IF NOT pg_catalog.has_function_privilege(
+        '@extschema@.job_records(bigint, pg_catalog.uuid)'::pg_catalog.regprocedure::pg_catalog.oid,
+        'EXECUTE')
+    THEN
+        PERFORM @extschema@.job_records(lease_id, id);
+    END IF;
     IF NOT _qlog_jobs.may_have_records(lease_id, id) THEN
         RETURN NULL;
     END IF;

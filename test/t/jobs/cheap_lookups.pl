@@ -32,6 +32,14 @@ is( $node->sql("select 6, _qlog_jobs.job_records_json($job)::jsonb"),
 		tries::text, traceparent]) from job_records($job)"),
 	'the JSON has the rows of job_records');
 is($node->sqlstate("set role stranger; select _qlog_jobs.job_records_json($job)"), '42501', 'and needs the privilege pop');
+
+my $as_worker = "set role worker; select _qlog_jobs.job_records_json($job)";
+$node->sql("create role worker; select queue_grant('long', 'worker', 'pop')");
+is($node->sqlstate($as_worker), undef, 'which is enough by default');
+$node->sql('revoke execute on function job_records from public');
+like(($node->psql('postgres', $as_worker))[2], qr/permission denied for function job_records$/m, 'revoking job_records closes both');
+$node->sql('grant execute on function job_records to worker');
+is($node->sqlstate($as_worker), undef, 'and granting it opens both');
 $node->stop;
 
 done_testing();
