@@ -85,6 +85,10 @@ limit_visit_memory(LimitWalk walk, QlogResource resource, MemoryUse use)
 	double		of_ceiling = (double) use.used / (double) Max(use.used + use.ceiling_room, 1);
 	double		of_budget = (double) use.other / (double) Max(use.other + use.room, 1);
 
+	/* A remainder of less than a page may be too small for even one message. */
+	if (use.room < QC_PAGE_SIZE)
+		use.in_force = true;
+
 	if (use.may_grow && of_budget > Max(of_ceiling, TIGHT_RATIO))
 	{
 		walk.limit.hint = "Raise qlog.state_memory, on the standbys first. Set qlog.max_state_memory too, so that the memory can still grow.";

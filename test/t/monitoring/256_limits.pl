@@ -84,6 +84,24 @@ foreach ([ 'retries', q{, queue_nack(coalesce(min(lease_id), 0), retry_after => 
 	drop($queue);
 }
 
+# Each ack frees a little room, so the refused pushes leave remainders of many sizes.
+$node->sql(q{select count(queue_push('edge', '1')) from generate_series(1, 1000)});
+my @acks = split /\n/, $node->sql(q{select format('select queue_ack(%s, %L)', lease_id, array[message_id]) from queue_pop('edge', 1000, lease => '1 h')});
+my $remind = q{select count(queue_push('edge', '1', delay => '1 day')) from generate_series(1, %d)};
+my $in_force = q{select ratio = 1 from qlog_limits where queue = 'edge' and resource = 'memory'};
+my $shown = 0;
+1 until $session->query(sprintf $remind, 256)->{error};
+foreach my $ack (@acks[ 0 .. 99 ])
+{
+	# A checkpoint may free memory right after a refusal, so the view is read before it too.
+	my $before;
+	do { $before = $session->value($in_force) } until $session->query(sprintf $remind, 1)->{error};
+	$shown++ if $before eq 't' || $session->value($in_force) eq 't';
+	$session->value($ack);
+}
+is($shown, 100, 'a queue that refuses a single delayed push is at 1');
+drop('edge');
+
 # Partitions that can sleep fill the memory without harm.
 $node->sql("select count(queue_push('keys', '1', $_ || '-' || i)) from generate_series(1, 1000) i") foreach 1 .. 30;
 cmp_ok($node->sql(q{select max(ratio) from qlog_limits where resource ~ 'memory'}), '<', 0.7, 'more keys than fit raise no alert');
