@@ -59,7 +59,7 @@ groups:
         expr: qlog_limit_state_memory_ratio > 0.7
         labels: {severity: warning}
         annotations:
-          summary: 'qlog.state_memory on {{ $labels.instance }} is {{ $value | humanizePercentage }} full.'
+          summary: 'The state memory on {{ $labels.instance }} is {{ $value | humanizePercentage }} full.'
           description: qlog_check_setup() names the queue that is slowed or refused first. Relieve it, or raise the setting that its hint names, and restart.
 
       - alert: QlogDedupMemoryHigh
@@ -125,7 +125,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: '{{ $labels.database }}/{{ $labels.queue }} has used up its share of qlog.state_memory.'
+          summary: '{{ $labels.database }}/{{ $labels.queue }} has used up its share of the state memory.'
           description: Its pops are held back, or its delayed pushes refused. Answer its leases, purge its retries, or cancel its delayed messages.
 
       - alert: QlogQueueMemoryHigh
@@ -134,7 +134,7 @@ groups:
           and on (instance) qlog_server_up == 1
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.database }}/{{ $labels.queue }} has {{ $value | humanizePercentage }} of its share of qlog.state_memory.'
+          summary: '{{ $labels.database }}/{{ $labels.queue }} has {{ $value | humanizePercentage }} of its share of the state memory.'
           description: qlog_stat_queues shows whether leases, retries or delayed messages fill it.
 
       - alert: QlogQueueNearlyFull

@@ -171,7 +171,7 @@ report_hint_memory_full(const QcError *err)
 		return NULL;
 	name = is_state ? qlog_ceiling.setting : setting->name;
 	if (strstr(err->text, "last ran with") != NULL)
-		snprintf(hint, sizeof(hint), "Set \"%s\" back to that size and restart the server. Nothing is lost.%s", name,
+		snprintf(hint, sizeof(hint), "Set \"%s\" back to the size of that run, and restart the server. Nothing is lost.%s", name,
 				 is_state ? " On a standby or after a restore, the size that qlog_health names on the primary is enough too." : "");
 
 	/*

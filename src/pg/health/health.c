@@ -369,6 +369,7 @@ static void
 health_judge_processes(Health *health)
 {
 	int64		lag = qlog_follower_lag();
+	bool		is_out_of_service = pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_FAILED;
 
 	for (int i = 0; i < QLOG_WORKER_COUNT; i++)
 	{
@@ -376,7 +377,7 @@ health_judge_processes(Health *health)
 
 		if (error[0] != '\0')
 			qlog_health_add(health, SEVERITY_WARNING, "duty_failing", psprintf("The background task \"%s\" has a problem: %s", qlog_duty_names[i], error),
-							"It is retried automatically. See qlog_stat_workers and the server log.");
+							is_out_of_service ? "The server log says what to do." : "It is retried automatically. See qlog_stat_workers and the server log.");
 	}
 
 	/* A caller for whom messages are late after less than a minute is as strict with the follower. */

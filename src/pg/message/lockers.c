@@ -7,6 +7,7 @@
 #include "utils/timeout.h"
 #include "utils/timestamp.h"
 
+#include "pg/base/ceiling.h"
 #include "pg/base/stop.h"
 #include "pg/shared/shmem.h"
 #include "pg/xact/claims.h"
@@ -171,7 +172,7 @@ qlog_lockers_exclude(void)
 					(errcode(ERRCODE_OUT_OF_MEMORY),
 					 errmsg("could not purge or seek"),
 					 errdetail("qlog.state_memory is full."),
-					 errhint("Purge or seek fewer partitions in one transaction, or raise qlog.state_memory.")));
+					 errhint("Purge or seek fewer partitions in one transaction, or raise qlog.state_memory.%s", qlog_ceiling_reminder())));
 	}
 	while (lockers_await(scopes, nscopes, began))
 		continue;

@@ -12,6 +12,7 @@
 #include "miscadmin.h"
 #include "storage/proc.h"
 
+#include "pg/base/ceiling.h"
 #include "pg/base/pause.h"
 #include "pg/base/times.h"
 #include "pg/catalog/alter.h"
@@ -174,7 +175,7 @@ replace_freeze(const Replacement *r)
 					(errcode(ERRCODE_OUT_OF_MEMORY),
 					 errmsg("could not switch on the replication of queue \"%.*s\"", QLOG_NAME(r->name)),
 					 errdetail("qlog.state_memory is full."),
-					 errhint("Raise qlog.state_memory.")));
+					 errhint("Raise qlog.state_memory.%s", qlog_ceiling_reminder())));
 	}
 }
 

@@ -6,6 +6,7 @@
 
 #include "miscadmin.h"
 
+#include "pg/base/ceiling.h"
 #include "pg/files/sleepers.h"
 #include "pg/message/finish.h"
 #include "pg/message/group.h"
@@ -117,7 +118,7 @@ qlog_pgmq_reach(const PgmqQueue *queue, const PgmqFound *found, uint32 n)
 					(errcode(ERRCODE_OUT_OF_MEMORY),
 					 errmsg("too many messages wait before the one that the read has found in queue \"%s\"", queue->name.text),
 					 errdetail("With a second consumer group or a limit on deliveries, each message that a read skips needs state memory."),
-					 errhint("Read the earlier messages first, or raise qlog.state_memory.")));
+					 errhint("Read the earlier messages first, or raise %s.", qlog_ceiling.setting)));
 		if (step == STEP_OFFER)
 			qlog_passing_log(&passing);
 		else

@@ -71,7 +71,7 @@ qlog_start_memory_explain(QcError *err)
 	start_memory_read(noted);
 	before = noted[setting - qlog_memory_settings];
 	if (before > (uint64_t) *setting->kb)
-		(void) qc_error_set(err, QC_FULL, "%s is too small: it %s %d kB, and these queues last ran with %llu kB",
-							setting->name, setting->kb == &qlog_ceiling.kb && qlog_state_grows() ? "can grow to" : "is",
+		(void) qc_error_set(err, QC_FULL, "%s is too small: %s %d kB, and these queues last ran with %llu kB",
+							setting->name, setting->kb == &qlog_ceiling.kb && qlog_state_grows() ? "qlog.max_state_memory lets it grow to" : "it is",
 							*setting->kb, (unsigned long long) before);
 }

@@ -15,6 +15,7 @@
 
 #include "utils/memutils.h"
 
+#include "pg/base/ceiling.h"
 #include "pg/base/report.h"
 #include "pg/log/append.h"
 #include "pg/base/times.h"
@@ -221,8 +222,9 @@ timer_review_shortage(void)
 			(errcode(ERRCODE_OUT_OF_MEMORY),
 			 errmsg("qlog: pops of queue \"%s\" are held back because \"qlog.state_memory\" is full", name),
 			 errdetail("The %s. The view qlog_blocked_partitions lists all partitions that wait for memory.", holders),
-			 errhint("Acknowledge or purge messages of the largest queue. Or raise \"%s\" to at least %llu kB, or to %dMB to have room to grow, and restart the server.",
-					 qlog_state_setting_for(needed / 1024), (unsigned long long) needed / 1024, qlog_roomy_state_mb(needed / 1024))));
+			 errhint("Acknowledge or purge messages of the largest queue. Or raise \"%s\" to at least %llu kB, or to %dMB to have room to grow, and restart the server.%s",
+					 qlog_state_setting_for(needed / 1024), (unsigned long long) needed / 1024, qlog_roomy_state_mb(needed / 1024),
+					 needed / 1024 > (uint64) qlog_ceiling.kb ? "" : qlog_ceiling_reminder())));
 }
 
 /*

@@ -1,4 +1,4 @@
-# The state memory grows with waiting work up to its ceiling, on a primary, at a start and on standbys.
+# The state memory grows with waiting work up to its ceiling, on a primary, at a start, on standbys and in a restore.
 # Neither a purge nor a search for ready messages pays for the sleeping jobs, and a full queue can be cleaned up.
 
 use strict;
@@ -7,7 +7,7 @@ use warnings;
 use QlogLine;
 use Test::More;
 
-my $x = QlogLine::primary('x', 'archive_mode = off', 'fsync = off', 'log_statement = none', 'qlog.dedup_memory = 8MB');
+my $x = QlogLine::primary('x', 'fsync = off', 'log_statement = none', 'qlog.dedup_memory = 8MB');
 
 sub restart_with
 {
@@ -75,11 +75,26 @@ is($x->sql($findings), 'copies_need_memory', 'growth causes no warning');
 is($x->sql(q{select capacity from qlog_limits where resource = 'state_memory'}), 22.5 * 1024 * 1024, 'the limit is the ceiling without its reserve');
 QlogLine::same($y, $x, 'a standby grows');
 
-$small->poll_sql(q{select error ~ 'can grow to 5120 kB, and these queues last ran with 24576 kB' from qlog_stat_follower});
+$small->poll_sql(q{select error ~ 'max_state_memory lets it grow to 5120 kB, and these queues last ran with 24576 kB' from qlog_stat_follower});
 my ($size) = $x->sql(q{select hint from qlog_health where finding = 'copies_need_memory'}) =~ /at least (\d+MB)/;
 restart_with($small, "qlog.max_state_memory = $size");
 QlogLine::same($small, $x, 'a standby that was too small, with the size that qlog_health names');
 $small->stop;
+
+# The backup is from before the growth, so the restore finds all sleeping jobs in the archive.
+my $segment = $x->sql('select pg_walfile_name(pg_switch_wal())');
+$x->poll_sql("select last_archived_wal >= '$segment' from pg_stat_archiver");
+my $restored = QlogNode->new('restored');
+$restored->init_from_backup($x, 'for_y', has_restoring => 1, standby => 0);
+chmod 0700, $restored->qlog_dir or die $!;
+$restored->append_conf('postgresql.conf', "archive_mode = off\nqlog.max_state_memory = 5MB");
+$restored->start;
+$restored->poll_sql(q{select not pg_is_in_recovery() and state = 'out of service' from qlog_stat_server});
+like(error_of($restored, $delayed), qr/last ran with 24576 kB.*Set "qlog.max_state_memory" back/s, 'a restore with a low ceiling names one that is enough');
+is($restored->sql(q{select count(*) from qlog_health where hint ~ 'retried'}), 0, 'qlog_health does not advise to wait');
+restart_with($restored, "qlog.max_state_memory = $size");
+is($restored->sql($delayed), 15_000, 'the restore grows once it may');
+$restored->stop;
 
 # ---- costs ----
 
