@@ -168,8 +168,9 @@ def celery_block() -> str:
 
 
 def countdowns_block() -> str:
-    return table(["broker", "MB with one countdown", "MB with 100,000", "tasks that the worker has fetched by then"],
-                 ([name.replace("redis", "Redis"), *(f"{figure:,}" for figure in figures)] for name, figures in RESULTS["celery memory"].items()))
+    rows = ([name.replace("redis", "Redis"), *(f"{figure:,}" for figure in figures)] for name, figures in RESULTS["celery memory"].items())
+    head = ["broker", "MB with one countdown", "MB with 100,000", "tasks that the worker has fetched by then"]
+    return table(head, rows) + f"\n\n{origin('celery_countdowns')}"
 
 
 def tenants_block() -> str:
@@ -183,7 +184,10 @@ def tenants_block() -> str:
 def waiting_block() -> str:
     rows = ([name, f"{of['count']:,}", rounded(of["fresh"]), rounded(of["purge"]), rounded(of["start"])] for name, of in RESULTS["waiting"].items())
     head = ["waiting work", "number", "fresh jobs a second vs. an empty server", "longest pop during a purge, ms", "from a kill to the first pop, s"]
-    return table(head, rows) + f"\n\n{origin('waiting')}"
+    due = RESULTS["all due"]
+    return (table(head, rows)
+            + f"\n\nWhen {due['count']:,} retries with a key and a reason each fall due together, all are ready after {rounded(due['seconds'])} s. "
+            + f"The other queue's longest pop takes {rounded(due['pop'])} ms meanwhile.\n{origin('waiting')}")
 
 
 def handler_blocks() -> dict[str, str]:
@@ -297,7 +301,7 @@ def main(directory: str) -> None:
         if "many handlers" in RESULTS:
             texts["many_handlers"] = table(["work", "CPU time vs. that among ten"], ([label, against(at, "few", "many")] for at, label in CROWDS.items()))
         if "handler: one row" in RESULTS:
-            texts["handler_troubles"] = pairs(TROUBLES)
+            texts["handler_troubles"] = f"{pairs(TROUBLES)}\n\n{origin('handler_troubles')}"
         if "job: nothing" in RESULTS:
             texts.update(job_blocks())
         if "stream latency" in RESULTS:
@@ -327,9 +331,10 @@ def main(directory: str) -> None:
         if "outcomes" in RESULTS:
             texts["outcomes"] = pairs(OUTCOMES)
         if "steps: empty" in RESULTS:
-            texts["steps"] = pairs(STEPS)
+            texts["steps"] = f"{pairs(STEPS)}\n\n{origin('worker_steps')}"
         if "overhead" in RESULTS:
-            texts["overhead"] = f"Statements without queues take up to {max(RESULTS['overhead'].values()):.1%} more instructions than without the library."
+            texts["overhead"] = (f"Statements without queues take up to {max(RESULTS['overhead'].values()):.1%} more instructions than without the library. "
+                                 + origin("overhead"))
         if "steady" in RESULTS or not texts:
             texts.update(call_blocks() | size_blocks())
             pictures = plots()

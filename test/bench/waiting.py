@@ -123,4 +123,5 @@ def case_waiting() -> None:
             time.sleep(1)
         run("pg_ctl", "-l", str(SERVER_LOG), "-t", "300", "restart")
     create()
-    print("retries that fall due together", measure_all_due(LARGEST, 5 + LARGEST / 5000))
+    RESULTS["all due"] = measure_all_due(LARGEST, 5 + LARGEST / 5000)
+    print("retries that fall due together", RESULTS["all due"])
