@@ -60,7 +60,7 @@ SELECT flow_push(:'f', 'parts', '1');
 -- Neither default privileges nor BYPASSRLS open a result.
 SET ROLE regress_reports;
 EXECUTE seen;
-SELECT string_agg(relname, ' ') FROM pg_class
+SELECT string_agg(relname, ' ' ORDER BY relname) FROM pg_class
 WHERE relnamespace = '_qlog_jobs'::regnamespace AND relkind = 'r' AND has_table_privilege(oid, 'SELECT');
 SELECT _qlog_jobs.finish_move();
 DELETE FROM job_flows;
