@@ -33,7 +33,7 @@ typedef struct Tickets
 	pg_atomic_uint64 serving;
 	pg_atomic_uint64 lsn;		/* the end of the last record */
 	pg_atomic_uint64 seq;		/* of the last replicated one */
-	LWLock		stall;			/* held in shared mode by the sleepers */
+	LWLock		stall;			/* held in shared mode by the sleepers that got it */
 	pg_atomic_uint32 sleepers[FLEXIBLE_ARRAY_MEMBER];	/* by ticket: process number + 1, or 0 */
 } Tickets;
 
@@ -136,12 +136,11 @@ turn_hand_over(QcPlan *plan, const uint8 *body, uint32 len)
 	mine->entry = plan->entry;
 }
 
-/* Sleep until we have the turn, or have been served. Not interruptible. Returns with the stall lock. */
+/* Sleep until we have the turn, or have been served. Not interruptible. */
 static void
 turn_sleep(void)
 {
-	/* This is also the barrier between the handover and the slot. */
-	LWLockAcquire(&tickets->stall, LW_SHARED);
+	pg_write_barrier();			/* whoever sees the slot must see the handover too */
 	pg_atomic_write_u32(turn_slot(ticket), (uint32) QLOG_PROC_NUMBER() + 1);
 	pg_memory_barrier();		/* pairs with the addition in turn_pass_on */
 	qlog_orphan_waiting = 1;
@@ -203,6 +202,7 @@ qlog_turn_insert(QcPlan *plan, const uint8 *body, uint32 len, bool *is_filled)
 {
 	XLogRecPtr	lsn;
 	bool		sleeps;
+	bool		has_stall_lock = false;
 
 	qlog_section_wait(QLOG_SECTION_TURN);
 
@@ -213,6 +213,13 @@ qlog_turn_insert(QcPlan *plan, const uint8 *body, uint32 len, bool *is_filled)
 	if (sleeps)
 	{
 		turn_hand_over(plan, body, len);
+
+		/*
+		 * A process with a ticket must never wait for this lock. PostgreSQL may leave a shared
+		 * waiter asleep until all shared holders have let go, and they may be waiting for our
+		 * ticket. The lock only holds newcomers back, so we can do without it.
+		 */
+		has_stall_lock = LWLockConditionalAcquire(&tickets->stall, LW_SHARED);
 		turn_sleep();
 	}
 	*is_filled = sleeps && pg_atomic_read_u64(&tickets->serving) > ticket;
@@ -229,7 +236,7 @@ qlog_turn_insert(QcPlan *plan, const uint8 *body, uint32 len, bool *is_filled)
 		lsn = turn_insert_record(body, len, plan->replicated ? plan->seq : 0);
 		turn_pass_on();
 	}
-	if (sleeps)
+	if (has_stall_lock)
 		LWLockRelease(&tickets->stall);
 	return lsn;
 }
