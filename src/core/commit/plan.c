@@ -366,6 +366,7 @@ plan_build_record(Builder *b, const QcPlanAppend *append, Cutter from, const Cut
 									 cut->count, hashes, frames, cut->len, op->level, &size, err);
 	record->size = (uint32_t) size;
 	record->count = cut->count;
+	record->raw_size = (uint32_t) cut->len;
 	return status;
 }
 

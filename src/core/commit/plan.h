@@ -67,6 +67,7 @@ typedef struct QcPlanRecord
 	uint8_t    *bytes;
 	uint32_t	size;
 	uint32_t	count;
+	uint32_t	raw_size;		/* of its frames, before compression */
 } QcPlanRecord;
 
 /* All messages that a plan adds to one partition. */

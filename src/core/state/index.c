@@ -18,6 +18,8 @@
 #define EVICT_CANDIDATES 64
 #define EVICT_MIN		1024
 #define TREE_SHARE		8		/* one entry in so many is in the tree */
+#define COUNT_MAX		((1u << QC_INDEX_COUNT_BITS) - 1)
+#define MAGNITUDE_MAX	((1u << QC_INDEX_RAW_BITS) - 1)
 
 static int
 index_compare(const QcState *st, QcRef a, QcRef b)
@@ -62,7 +64,8 @@ index_make_entry(QcState *st, QcLog *log, QcPartition *partition, uint64_t first
 	assert(file <= UINT32_MAX && position <= UINT32_MAX);
 	entry->first = first;
 	entry->partition = QC_REF(st, partition);
-	entry->count = count;
+	entry->count = count & COUNT_MAX;
+	entry->raw_magnitude = 0;
 	entry->file = (uint32_t) file;
 	entry->position = (uint32_t) position;
 	entry->size = size;
@@ -193,6 +196,36 @@ qc_index_find(QcState *st, QcPartition *partition, uint64_t position, QcRef *hin
 	location->count = entry->count;
 	location->first = entry->first;
 	return true;
+}
+
+void
+qc_index_note_raw_size(QcState *st, const QcPartition *partition, uint32_t raw_size)
+{
+	QcIndexEntry *newest = QC_AT(st, QcIndexEntry, partition->index.tail);
+	uint32_t	binary_digits = 32 - (uint32_t) __builtin_clz(raw_size | 1);
+
+	qc_assert_exclusive(st);
+	qc_assert(binary_digits <= MAGNITUDE_MAX);
+	newest->raw_magnitude = binary_digits & MAGNITUDE_MAX;
+}
+
+uint64_t
+qc_index_raw_bound(QcState *st, const QcPartition *partition, uint64_t first, uint32_t count, QcRef hint)
+{
+	uint64_t	bytes = 0;
+	uint64_t	position = first;
+
+	while (position < first + count)
+	{
+		const QcIndexEntry *entry = index_search(st, partition, position, hint);
+
+		if (entry == NULL || entry->raw_magnitude == 0)
+			return UINT64_MAX;
+		bytes += UINT64_C(1) << entry->raw_magnitude;
+		position = entry->first + entry->count;
+		hint = QC_REF(st, entry);
+	}
+	return bytes;
 }
 
 /* Unlink and free an entry, which must be the first of its partition. */

@@ -12,12 +12,18 @@
 
 #include "core/state/log.h"
 
+#define QC_INDEX_COUNT_BITS 27	/* enough for the messages of the largest record */
+#define QC_INDEX_RAW_BITS	5
+
 /* The positions that one message record holds, and its place in the log. */
 typedef struct QcIndexEntry
 {
 	uint64_t	first;			/* position of its first message */
 	QcRef		partition;
-	uint32_t	count;
+	uint32_t	count:QC_INDEX_COUNT_BITS;
+
+	/* The record's frames unpack to less than 2 ^ raw_magnitude bytes. 0 = not known. */
+	uint32_t	raw_magnitude:QC_INDEX_RAW_BITS;
 	uint32_t	file;			/* number in the name */
 	uint32_t	position;		/* in the file */
 	uint32_t	size;			/* whole record */
@@ -60,6 +66,15 @@ extern bool qc_index_add_older(QcState *st, QcLog *log, QcPartition *partition, 
  */
 extern bool qc_index_find(QcState *st, QcPartition *partition, uint64_t position, QcRef *hint,
 						  QcLocation *location);
+
+/* Note the size of the frames of the partition's newest record, before compression. */
+extern void qc_index_note_raw_size(QcState *st, const QcPartition *partition, uint32_t raw_size);
+
+/*
+ * Return an upper bound of the unpacked bytes of `count` messages from the position `first` on.
+ * That is UINT64_MAX if one of their records is not in the index, or has no noted size.
+ */
+extern uint64_t qc_index_raw_bound(QcState *st, const QcPartition *partition, uint64_t first, uint32_t count, QcRef hint);
 
 /*
  * Estimate a message's size as an even share of its record. Returns 0 unless `hint` is that

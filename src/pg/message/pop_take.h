@@ -89,6 +89,7 @@ typedef struct Pop
 	/* The findings, noted under the state lock. */
 	uint64		lease;
 	uint64		seq;			/* of its last slice */
+	uint64		noted_seq;		/* the newest entry when `locs` was noted for weighing */
 	bool		travels;
 	uint64		group_id;
 	uint64		damage_file;

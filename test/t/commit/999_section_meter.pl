@@ -50,6 +50,20 @@ is_deeply(least_holds('select 1'), [ 0, 0, 0 ], 'a statement without queues hold
 is_deeply(least_holds(q{select queue_push('q', '1')}), [ 3, 0, 1 ], 'a replicated push takes the turn, and leaves its write for later');
 is_deeply(least_holds(q{select queue_push('local', '1')}), [ 3, 1, 0 ], 'a push that is not replicated writes, and needs no turn');
 
+$node->sql(q{select queue_create('jobs'); create table done (n int)});
+is_deeply(
+	[   @{ least_holds(q{insert into done select 1 from queue_push('jobs', '1');
+			select set_config('job.lease', lease_id::text, false) from queue_pop('jobs', max_bytes => 1000000);
+			insert into done select queue_ack(current_setting('job.lease')::int8)}) }[ 0, 1 ] ],
+	[ 8, 2 ],
+	'a job with rows holds the state lock eight times, and the write lock twice');
+
+$node->sql(q{select queue_push('jobs', '1') from generate_series(1, 400)});
+is_deeply(
+	least_holds(q{select from queue_pop('jobs', 8, max_bytes => 1000000)}),
+	least_holds(q{select from queue_pop('jobs', 8)}),
+	'a batch that is far below max_bytes takes no further hold');
+
 # Starts a session, and returns its handle when it sleeps in a wait whose type matches.
 sub blocked
 {
