@@ -134,7 +134,6 @@ lead(SimProc *p, uint64_t seq)
 {
 	QcDirtyFile files[FILES_AT_ONCE];
 	uint64_t	covered;
-	uint64_t	later;
 	bool		more;
 	uint32_t	n = write_and_take(p, seq, files, &covered, &more);
 
@@ -147,7 +146,7 @@ lead(SimProc *p, uint64_t seq)
 		}
 		if (!more)
 			break;
-		n = write_and_take(p, seq, files, &later, &more);
+		n = write_and_take(p, seq, files, &covered, &more);
 	}
 	qc_ring_publish(p->server->ring, covered);
 }

@@ -140,6 +140,10 @@ call_relief(SimProc *p, uint32_t other)
 	SimServer  *server = p->server;
 
 	server->guard_called = other;
+
+	/* A guard stays while the other one is still ending its term. */
+	while (server->guard_called == other && server->procs[other].delay && !server->leaving && !sim_world_failed(p->world))
+		sim_pause(p);
 	for (int i = 0; i < RELIEF_PAUSES && server->guard_called == other; i++)
 		sim_pause(p);
 	if (server->guard_called == other)
@@ -163,11 +167,11 @@ serve(SimProc *p, uint32_t other)
 	if (work_left(server) && !server->leaving)
 		call_relief(p, other);
 	server->nguards--;
+	if (server->guard_office == p->number)
+		server->guard_office = 0;
 	seq = server->st->seq;
 	confirm_through(p, seq, SIM_DECISIONS);
 	p->delay = false;
-	if (server->guard_office == p->number)
-		server->guard_office = 0;
 }
 
 void

@@ -35,6 +35,7 @@ static const Mutant mutants[] = {
 	{"the scan stops at damage", QC_MUTANT_STOP_AT_DAMAGE, {"damage-only", "damage-queue"}},
 	{"a start takes the files of another log for its own", QC_MUTANT_ANY_SALT, {"damage-swap-shared", "damage-swap"}},
 	{"acknowledged per log", QC_MUTANT_ACK_PER_LOG, {"life-several", "sweep-several"}},
+	{"a sync counts for entries that were written while it ran", QC_MUTANT_SYNC_COVERS_LATER, {"life-several", "sweep-several"}},
 	{"the commit of a redelivery is not flushed", QC_MUTANT_POP_COMMIT_LOOSE, {"life-queue-only", "life-carried"}},
 	{"the delivery after a spared failure is not flushed", QC_MUTANT_SPARED_IS_FIRST, {"life-queue-only", "life-carried"}},
 	{"a seek is told before its decision is durable", QC_MUTANT_ORDER_NOT_FLUSHED, {"life-ordered"}},

@@ -252,6 +252,14 @@ small turn 3 "variant 3 is caught: the sleepers that were served are not woken"
 small turn 4 "variant 4 is caught: a wide entry is marked as filled before its owner has written it"
 small turn 5 "variant 5 is caught: the writer does not wait until the earlier entries are filled"
 
+small stall 0 "correct model"
+small stall 1 "variant 1 is caught: a process with a ticket waits for the stall lock"
+
+small slow_sync 0 "correct model"
+small slow_sync 1 "variant 1 is caught: a guard leaves while the other one still syncs"
+small slow_sync 2 "variant 2 is caught: a sync takes the logs that become dirty while it runs"
+small slow_sync 3 "variant 3 is caught: a sync counts for the entries that are written while it runs"
+
 small copy 0 "correct model"
 small copy 1 "variant 1 is caught: the copy of a message does not wait for the WAL"
 small copy 2 "variant 2 is caught: it flushes the WAL before it looks at the message"

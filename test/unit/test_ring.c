@@ -409,11 +409,16 @@ test_take_dirty(void)
 	CHECK_U64(seq, 1);
 	CHECK(more);
 
-	/* what is written meanwhile is taken too; it does not count for the first answer */
+	/* A log that has been taken and is written again waits for the next sync. */
+	CHECK(holds(dirty, n, 2, 1));
 	put(2, &(Spot) {2, 2, 32, 8, 'e', false}, 1);
 	CHECK_U64(qc_ring_write(st, ring, &files, &err), QC_OK);
 	n += qc_ring_take_dirty(st, ring, dirty + n, 16 - n, &later, &more);
 	CHECK(!more);
+	CHECK_U64(later, 1);
+	CHECK(n == 4 && !holds(dirty, n, 2, 2));
+	n += qc_ring_take_dirty(st, ring, dirty + n, 16 - n, &later, &more);
+	CHECK(n == 5 && !more);
 	CHECK_U64(later, 2);
 	CHECK(holds(dirty, n, 1, 1) && holds(dirty, n, 1, 2) && holds(dirty, n, 2, 1) &&
 		  holds(dirty, n, 2, 2) && holds(dirty, n, 3, 2));

@@ -73,6 +73,7 @@ typedef enum QcMutant
 	QC_MUTANT_HOLE_IN_WAL,		/* a queue-only push does not flush earlier joint ones */
 	QC_MUTANT_NEVER_OVERDUE,	/* reclaim keeps an unneeded record unless removing it pays */
 	QC_MUTANT_ANY_SALT,			/* a start takes the files of another log for its own */
+	QC_MUTANT_SYNC_COVERS_LATER,	/* a sync counts for entries that were written while it ran */
 } QcMutant;
 
 #ifdef QC_MUTANTS

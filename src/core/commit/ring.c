@@ -449,15 +449,29 @@ uint32_t
 qc_ring_take_dirty(QcState *st, QcRing *ring, QcDirtyFile *out, uint32_t max, uint64_t *seq,
 				   bool *more)
 {
+	uint64_t	written_seq = atomic_load_explicit(&ring->written_seq, memory_order_relaxed);
 	uint32_t	n = 0;
 
 	qc_assert(max > 0);
-	*seq = atomic_load_explicit(&ring->written_seq, memory_order_relaxed);
-	if (QC_MUTATED(QC_MUTANT_ACK_PER_LOG))
-		max = 1;
-	while (ring->dirty_logs != 0 && n < max)
+
+	/* A new sync begins. Logs that become dirty from now on are left to the next one. */
+	if (ring->due_logs == 0)
 	{
-		QcLog	   *log = QC_AT(st, QcLog, ring->dirty_logs);
+		ring->due_logs = ring->dirty_logs;
+		ring->dirty_logs = 0;
+		ring->due_seq = written_seq;
+	}
+	*seq = ring->due_seq;
+	if (QC_MUTATED(QC_MUTANT_SYNC_COVERS_LATER))
+		*seq = written_seq;
+	if (QC_MUTATED(QC_MUTANT_ACK_PER_LOG))
+	{
+		*seq = written_seq;
+		max = 1;
+	}
+	while (ring->due_logs != 0 && n < max)
+	{
+		QcLog	   *log = QC_AT(st, QcLog, ring->due_logs);
 
 		out[n++] = (QcDirtyFile)
 		{
@@ -469,10 +483,10 @@ qc_ring_take_dirty(QcState *st, QcRing *ring, QcDirtyFile *out, uint32_t max, ui
 			continue;
 		}
 		log->dirty_first = log->dirty_last = 0;
-		ring->dirty_logs = log->dirty_next;
+		ring->due_logs = log->dirty_next;
 		log->dirty_next = 0;
 	}
-	*more = ring->dirty_logs != 0 && !QC_MUTATED(QC_MUTANT_ACK_PER_LOG);
+	*more = ring->due_logs != 0 && !QC_MUTATED(QC_MUTANT_ACK_PER_LOG);
 	return n;
 }
 

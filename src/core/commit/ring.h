@@ -56,6 +56,10 @@ typedef struct QcRing
 	_Atomic uint64_t durable_seq;
 	QcRef		dirty_logs;		/* logs to sync, linked by dirty_next; write lock */
 	uint32_t	wide_from;		/* an entry with so many logs is written by its owner */
+
+	/* The running sync; write lock. A dirty log is either on this list or on dirty_logs. */
+	QcRef		due_logs;		/* those that it has yet to take */
+	uint64_t	due_seq;		/* written_seq at its beginning */
 	/* buffer of `size` bytes */
 } QcRing;
 
@@ -134,8 +138,9 @@ typedef struct QcDirtyFile
 } QcDirtyFile;
 
 /*
- * Take up to max files off the dirty list, and return their number. *seq becomes durable once all
- * dirty files are synced: if *more is set, take and sync the rest before publishing it. Needs the
+ * Take up to max files for a sync, and return their number. If *more is set, sync them and call this
+ * again. A sync covers only the logs that were dirty at its first call, so it ends under any load.
+ * Each of its calls sets the same *seq, which is durable once all its files are synced. Needs the
  * write lock.
  */
 extern uint32_t qc_ring_take_dirty(QcState *st, QcRing *ring, QcDirtyFile *out, uint32_t max,

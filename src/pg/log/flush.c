@@ -290,13 +290,7 @@ flush_write_and_sync(uint64 seq, QlogFlushWork *work)
 	flush_sync_files(files, n, work);
 	while (more)
 	{
-		uint64		later;
-
-		/*
-		 * This batch may include files that became dirty meanwhile, but only the seq of the first
-		 * batch is safe to publish.
-		 */
-		n = flush_write_and_take_dirty(seq, files, &later, &more);
+		n = flush_write_and_take_dirty(seq, files, &synced, &more);
 		flush_sync_files(files, n, work);
 	}
 	work->us = qlog_monotonic() - start;

@@ -333,6 +333,9 @@ qlog_guard_inserted(QcPlan *plan, bool own)
 	if (!own)
 		return;
 
+	/* Wake the guards first, so that the next commits need not wait for the logs as we do. */
+	qlog_guard_wake();
+
 	/*
 	 * Only this entry relies on our flag. But the barrier and the confirm cover all earlier
 	 * entries too, so wait for their WAL records.
@@ -346,5 +349,4 @@ qlog_guard_inserted(QcPlan *plan, bool own)
 	qlog_lock_state();
 	qlog_guard_flag(false);
 	qlog_unlock_state();
-	qlog_guard_wake();
 }

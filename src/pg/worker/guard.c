@@ -5,8 +5,9 @@
  * During its term a guard holds a flag that delays PostgreSQL's checkpoints. The flag is counted
  * in nguards, so joint commits may rely on it. A term ends in five steps:
  *
- * 1. The other guard is called and sets its flag. If it does not come, commits act as their own
- * guards.
+ * 1. The other guard is called and sets its flag. If it is still busy with the end of its own term,
+ * this term goes on for as long as that takes. If it is free and does not come, commits act as
+ * their own guards.
  *
  * 2. In one hold of the state lock, the flag stops counting and the newest seq is noted as N.
  * Every commit that relied on this flag has a seq <= N.
@@ -69,6 +70,7 @@ guard_begin_term(int me)
 	qlog_lock_state();
 	qlog_guard_flag(true);
 	qlog_shared->nguards++;
+	qlog_shared->guard_busy[me] = true;
 	qlog_shared->guard_office = me;
 	if (qlog_shared->guard_called == me)
 		qlog_shared->guard_called = -1;
@@ -77,11 +79,12 @@ guard_begin_term(int me)
 }
 
 /*
- * Step 2: stop new commits from relying on our flag, and return the newest seq. May be repeated by
- * the exit callback. Takes the state lock.
+ * Step 2: stop new commits from relying on our flag, and return the newest seq. The office is free
+ * from now on, so that a relief that comes late need not wait for our sync. May be repeated by the
+ * exit callback. Takes the state lock.
  */
 static uint64
-guard_stop_counting(void)
+guard_stop_counting(int me)
 {
 	uint64		seq;
 
@@ -89,6 +92,8 @@ guard_stop_counting(void)
 	if (counted)
 		qlog_shared->nguards--;
 	counted = false;
+	if (qlog_shared->guard_office == me)
+		qlog_shared->guard_office = -1;
 	seq = qlog_state->seq;
 	qlog_unlock_state();
 	return seq;
@@ -117,7 +122,7 @@ guard_is_owed(void)
 static void
 guard_end_term(int me)
 {
-	uint64		seq = guard_stop_counting();
+	uint64		seq = guard_stop_counting(me);
 	XLogRecPtr	lsn;
 
 	Assert(in_office);
@@ -129,10 +134,30 @@ guard_end_term(int me)
 	}
 	qlog_lock_state();
 	qlog_guard_flag(false);
-	if (qlog_shared->guard_office == me)
-		qlog_shared->guard_office = -1;
 	qlog_unlock_state();
 	in_office = false;
+}
+
+static int
+guard_other(int me)
+{
+	return me == QLOG_WORKER_GUARD_1 ? QLOG_WORKER_GUARD_2 : QLOG_WORKER_GUARD_1;
+}
+
+/* We no longer wait for the disk. Tell the other guard, which may be staying for us. Takes the state lock. */
+static void
+guard_end_busy(int me)
+{
+	bool		is_called;
+
+	if (!qlog_shared->guard_busy[me])
+		return;
+	qlog_lock_state();
+	qlog_shared->guard_busy[me] = false;
+	is_called = qlog_shared->guard_called == me;
+	qlog_unlock_state();
+	if (is_called)
+		qlog_worker_wake((QlogWorkerKind) guard_other(me));
 }
 
 /* End a running term before the process exits, so that the flag does not vanish too early. */
@@ -154,6 +179,7 @@ guard_on_exit(int code, Datum arg)
 		guard_end_term(DatumGetInt32(arg));
 	}
 	qlog_confirm_release(&confirm);
+	guard_end_busy(DatumGetInt32(arg));
 }
 
 /*
@@ -177,29 +203,6 @@ guard_has_work(void)
 	left = guard_has_work_locked();
 	qlog_unlock_state();
 	return left;
-}
-
-/* Step 1: call the other guard and wait about RELIEF_MS for its flag. Takes the state lock. */
-static void
-guard_call_relief(int other)
-{
-	const QlogWorker *worker = &qlog_shared->workers[other];
-
-	Assert(in_office && counted);
-	if (worker->pid == 0)
-		return;
-	qlog_lock_state();
-	qlog_shared->guard_called = other;
-	qlog_unlock_state();
-	qlog_worker_wake((QlogWorkerKind) other);
-	for (int ms = 0; ms < RELIEF_MS && qlog_shared->guard_called == other; ms++)
-		qlog_worker_sleep(1);
-
-	/* If it did not come, commits act as their own guards until a new term begins. */
-	qlog_lock_state();
-	if (qlog_shared->guard_called == other)
-		qlog_shared->guard_called = -1;
-	qlog_unlock_state();
 }
 
 /* Take the credit for the next confirm. While that fails, joint commits are refused. */
@@ -227,14 +230,29 @@ guard_log_decisions(QlogWorker *worker)
 					  "could not log decisions");
 }
 
-/* Wait for one qlog.log_flush_interval, logging decisions on request. */
+/* Is the guard that we have called still busy with its last term? Takes the state lock. */
+static bool
+guard_relief_is_busy(int other)
+{
+	bool		is_busy;
+
+	qlog_lock_state_shared();
+	is_busy = qlog_shared->guard_called == other && qlog_shared->guard_busy[other];
+	qlog_unlock_state();
+	return is_busy;
+}
+
+/*
+ * Wait for one qlog.log_flush_interval, logging decisions on request. Unless `relief` is -1, the
+ * wait also ends when that guard is no longer busy.
+ */
 static void
-guard_wait_interval(QlogWorker *worker)
+guard_wait_interval(QlogWorker *worker, int relief)
 {
 	int64		began = qlog_monotonic();
 
 	while (qlog_monotonic() - began < (int64) qlog_log_flush_interval * 1000 &&
-		   !qlog_worker_shutdown())
+		   (relief == -1 || guard_relief_is_busy(relief)) && !qlog_worker_shutdown())
 	{
 		if (pg_atomic_read_u32(&qlog_shared->decisions_called) != 0)
 			guard_log_decisions(worker);
@@ -268,7 +286,7 @@ guard_wait_term(QlogWorker *worker, int64 began)
 	{
 		uint64		before = seq;
 
-		guard_wait_interval(worker);
+		guard_wait_interval(worker, -1);
 		seq = qlog_newest_seq();
 		if (seq - before < BUSY_ENTRIES || !guard_is_owed() || GetRedoRecPtr() != redo ||
 			qlog_monotonic() - began + (int64) qlog_log_flush_interval * 1000 > TERM_MAX_US ||
@@ -277,6 +295,48 @@ guard_wait_term(QlogWorker *worker, int64 began)
 		guard_pass_on(seq);
 		QLOG_STOP("guard-prolongs");
 	}
+}
+
+/*
+ * Prolong the term while the other guard waits for the disk. If we left, each commit would be its own
+ * guard, and would wait for the same disk. Our own sync could not begin any sooner.
+ */
+static void
+guard_stay_for(QlogWorker *worker, int other)
+{
+	uint64		passed_on = 0;
+
+	while (guard_relief_is_busy(other) && !qlog_worker_shutdown())
+	{
+		uint64		seq = qlog_newest_seq();
+
+		if (seq != passed_on)
+			guard_pass_on(seq);
+		passed_on = seq;
+		guard_wait_interval(worker, other);
+	}
+}
+
+/* Step 1: call the other guard. Once it is free, wait about RELIEF_MS for its flag. Takes the state lock. */
+static void
+guard_call_relief(QlogWorker *worker, int other)
+{
+	Assert(in_office && counted);
+	if (qlog_shared->workers[other].pid == 0)
+		return;
+	qlog_lock_state();
+	qlog_shared->guard_called = other;
+	qlog_unlock_state();
+	qlog_worker_wake((QlogWorkerKind) other);
+	guard_stay_for(worker, other);
+	for (int ms = 0; ms < RELIEF_MS && qlog_shared->guard_called == other; ms++)
+		qlog_worker_sleep(1);
+
+	/* If it did not come, commits act as their own guards until a new term begins. */
+	qlog_lock_state();
+	if (qlog_shared->guard_called == other)
+		qlog_shared->guard_called = -1;
+	qlog_unlock_state();
 }
 
 /*
@@ -292,7 +352,7 @@ guard_serve_term(QlogWorker *worker, int me, int other)
 	qlog_worker_state(worker, "on guard");
 	guard_wait_term(worker, began);
 	if (guard_has_work() && !qlog_worker_shutdown())
-		guard_call_relief(other);
+		guard_call_relief(worker, other);
 	guard_end_term(me);
 	CommitTransactionCommand();
 	if (qlog_state->ndecided >= QLOG_DECISIONS_CALL)
@@ -357,7 +417,7 @@ void
 qlog_guard_main(Datum arg)
 {
 	int			me = DatumGetInt32(arg);
-	int			other = me == QLOG_WORKER_GUARD_1 ? QLOG_WORKER_GUARD_2 : QLOG_WORKER_GUARD_1;
+	int			other = guard_other(me);
 	QlogWorker *worker = &qlog_shared->workers[me];
 
 	if (!qlog_process_begin((QlogWorkerKind) me))
@@ -368,13 +428,19 @@ qlog_guard_main(Datum arg)
 	qlog_worker_state(worker, "idle");
 	while (!qlog_worker_shutdown())
 	{
+		bool		has_credit;
+
 		if (pg_atomic_read_u32(&qlog_shared->gate) != QLOG_GATE_READY)
 		{
 			/* Recovery wakes us when it has finished. */
 			qlog_worker_sleep(-1);
 			continue;
 		}
-		if (!confirm.small.plan.credited && !guard_take_credit(worker))
+
+		/* The credit may need a longer log, and so another sync. */
+		has_credit = confirm.small.plan.credited || guard_take_credit(worker);
+		guard_end_busy(me);
+		if (!has_credit)
 		{
 			qlog_worker_sleep(RETRY_MS);
 			continue;
