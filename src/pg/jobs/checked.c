@@ -20,15 +20,44 @@ PG_FUNCTION_INFO_V1(qlog_jobs_begin_adding);
 PG_FUNCTION_INFO_V1(qlog_jobs_register);
 PG_FUNCTION_INFO_V1(qlog_jobs_relink_queue);
 
+static bool
+checked_answer_is(Datum answer, const char *word)
+{
+	return strcmp(TextDatumGetCString(answer), word) == 0;
+}
+
+/* Has the event of this job_send() ended a wait? Then we have locked that wait's record, and the job cannot pass it. */
+static bool
+checked_event_has_ended_wait(FunctionCallInfo fcinfo)
+{
+	Datum		group = PG_ARGISNULL(4) ? CStringGetTextDatum("") : PG_GETARG_DATUM(4);
+	Datum		keys[] = {PG_GETARG_DATUM(1), group, CStringGetTextDatum("event"), PG_GETARG_DATUM(2)};
+	List	   *rows = qlog_jobs_find(QLOG_STEPS_BY_NAME, keys, lengthof(keys), 1);
+
+	return rows != NIL && !((const QlogJobsRow *) linitial(rows))->nulls[STEP_ENDED_AT];
+}
+
 /* SQL function job_send(): send an event to a job. */
 Datum
 qlog_jobs_send(PG_FUNCTION_ARGS)
 {
 	static const Oid types[] = {TEXTOID, UUIDOID, TEXTOID, JSONOID, TEXTOID};
+	Datum		answer;
+	Datum		again;
 
 	/* Both take our own arguments. check_event() does not need the last one, the consumer group. */
 	(void) qlog_jobs_call("check_event", 4, types, fcinfo->args);
-	return qlog_jobs_call("store_event", 5, types, fcinfo->args).value;
+	answer = qlog_jobs_call("store_event", 5, types, fcinfo->args).value;
+	if (!checked_answer_is(answer, "sent") || checked_event_has_ended_wait(fcinfo))
+		return answer;
+
+	/*
+	 * The event has found no wait. Either the wait is still to come, or the job has ended and
+	 * deleted its records since store_event() looked at it. So look again. If the job is still
+	 * there, the second call finds our event and stores nothing. If not, upkeep removes the event.
+	 */
+	again = qlog_jobs_call("store_event", 5, types, fcinfo->args).value;
+	return checked_answer_is(again, "over") || checked_answer_is(again, "unknown") ? again : answer;
 }
 
 /* SQL function _qlog_jobs.begin_adding(flow). */
