@@ -53,7 +53,7 @@ language() {
 tidy() {
   local checks=() flags=(-std=c11 -Isrc -Itest/lib -Itest/unit/support -Itest/fuzz -Itest/sim)
   case "$1" in
-    src/pg/*) flags=(-std=c11 -Isrc -D_GNU_SOURCE '-DQLOG_VERSION="0"' -DUSE_ASSERT_CHECKING -isystem "$pg_include" -include postgres.h) ;;
+    src/pg/* | test/perl/*) flags=(-std=c11 -Isrc -D_GNU_SOURCE '-DQLOG_VERSION="0"' -DUSE_ASSERT_CHECKING -isystem "$pg_include" -include postgres.h) ;;
   esac
   # The analyzer meets a header's inline functions in the files that call them.
   [[ $1 != *.h ]] || checks=('--checks=-clang-analyzer-*')
