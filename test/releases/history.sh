@@ -3,6 +3,7 @@
 #
 #   history.sh commit VERSION   prints the commit of a release, and fails if the list has none
 #   history.sh last             prints the version of the last release
+#   history.sh source COMMIT    prints a directory with the source of a commit; it is kept, so that it is compiled only once
 #   history.sh archives DIR     writes each archive to DIR/VERSION-KIND.tar.xz, or else the reason to DIR/VERSION-KIND.missing
 #
 # Tests cannot ask git themselves: they run as another user, on a copy of their inputs. They check the checksums (QlogHistory.pm).
@@ -12,6 +13,17 @@ list=$top/test/releases/history.txt
 
 print_commit() {
   awk -v version="$1" '$1 "" == version && $2 == "source" { print $3; found = 1 } END { exit !found }' "$list"
+}
+
+print_source() {
+  local dir
+  dir=$top/build/sources/$(git -C "$top" rev-parse --verify "$1^{commit}")
+  if [ ! -d "$dir" ]; then
+    mkdir -p "$dir.part"
+    git -C "$top" archive "$1" -- . ':!test/stored' | tar -x -C "$dir.part"
+    mv "$dir.part" "$dir"
+  fi
+  echo "$dir"
 }
 
 # print_archive NAME COMMIT PATH
@@ -44,6 +56,7 @@ write_archives() {
 case "$#.${1:-}" in
   1.last) awk '$2 == "source" { version = $1 } END { print version }' "$list" ;;
   2.commit) print_commit "$2" ;;
+  2.source) print_source "$2" ;;
   2.archives) write_archives "$2" ;;
-  *) echo "usage: $0 commit VERSION | last | archives DIR" >&2 && exit 2 ;;
+  *) echo "usage: $0 commit VERSION | last | source COMMIT | archives DIR" >&2 && exit 2 ;;
 esac
