@@ -18,7 +18,7 @@ sub listed
 	return map { +{ version => $_->[0], kind => $_->[1], checksum => $_->[4] } } grep { $_->[1] ne 'source' } @rows;
 }
 
-# Returns the released versions from this one on, oldest first.
+# Returns the released versions from this one on, oldest first, from which the extensions can be updated to today's.
 sub versions_from
 {
 	my ($first) = @_;
@@ -26,7 +26,9 @@ sub versions_from
 
 	shift @versions while @versions && $versions[0] ne $first;
 	die "history.txt does not list release $first\n" unless @versions;
-	return @versions;
+
+	# A patch release has the extensions of the release before it.
+	return grep { !/^\d+\.\d+\.\d/ && $_ ne current_version() } @versions;
 }
 
 # Returns the version of the working tree.

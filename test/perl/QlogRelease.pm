@@ -17,12 +17,12 @@ sub names
 	return @names;
 }
 
-# The version that a release has, of qlog and of qlog_jobs. The two releases of 1.0 have their commit behind it.
+# The version that a release has, of qlog and of qlog_jobs. The two releases of 1.0 have their commit behind it, and a patch release its number.
 sub version
 {
 	my ($release) = @_;
 
-	return $release =~ s/-.*//r;
+	return $release =~ s/^\d+\.\d+\K.*//r;
 }
 
 # Makes a database with the name of the release, and the objects of its version.

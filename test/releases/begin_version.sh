@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# Freezes the version of qlog.control as a release, and begins the next version. Called by "make begin-version".
+# Freezes the newest version of the changelog as a release, and begins the next version. Called by "make begin-version".
 #
 #   test/releases/begin_version.sh NEXT COMMIT
 #
+# NEXT is a version such as 2.1, or a patch release such as 2.0.1, which keeps the SQL scripts as they are.
 # COMMIT is the released commit or its tag. The changes are left in git's index.
 # keep_release.sh then stores what the release's own build writes.
 set -eu -o pipefail
@@ -14,30 +15,45 @@ fail() {
   exit 2
 }
 
-version_in() { sed -n "s/^default_version = '\(.*\)'/\1/p"; }
+newest_in_changelog() { awk '/^## / && !seen++ { print $2 }'; }
 
-[[ $# -eq 2 && $1 =~ ^[0-9]+\.[0-9]+$ ]] || fail 'usage: make begin-version NEXT=MAJOR.MINOR RELEASED=COMMIT'
-next=$1
-commit=$(git rev-parse --verify --quiet --short=12 "$2^{commit}") || fail "$2 is not a commit"
-released=$(version_in <qlog.control)
+[[ $# -eq 2 && $1 =~ ^([0-9]+\.[0-9]+)(\.[0-9]+)?$ ]] || fail 'usage: make begin-version NEXT=MAJOR.MINOR[.PATCH] RELEASED=COMMIT'
+
+# The extensions have versions of two numbers, and the releases have three.
+next=${BASH_REMATCH[1]}
+next_release=$next${BASH_REMATCH[2]:-.0}
+last_release=$(newest_in_changelog <doc/changelog.md)
+released=${last_release%.*}
 pattern=${released//./\\.}
+commit=$(git rev-parse --verify --quiet --short=12 "$2^{commit}") || fail "$2 is not a commit"
 
-[ "$(git show "$commit:qlog.control" | version_in)" = "$released" ] || fail "$2 does not have version $released"
-printf '%s\n' "$released" "$next" | sort --version-sort --unique --check=quiet || fail "$next does not come after $released"
+is_patch() { [ "$next" = "$released" ]; }
+
+[ "$(git show "$commit:doc/changelog.md" | newest_in_changelog)" = "$last_release" ] || fail "$2 does not have version $last_release"
+printf '%s\n' "$last_release" "$next_release" | sort --version-sort --unique --check=quiet || fail "$1 does not come after $last_release"
+is_patch || [ "$next_release" = "$next.0" ] || fail "$1 is not a patch release of $released"
 [ -z "$(git status --porcelain)" ] || fail 'commit your changes first'
 
 # The scripts come from the released commit, because the build joins some of them from files that may have changed since.
 freeze_scripts() {
-  local source=build/released-source script
+  local source=build/released-source script scripts
 
   rm -rf "$source"
   mkdir -p "$source"
   git archive "$commit" Makefile qlog.control sql src | tar -x -C "$source"
   make -s -C "$source" show-scripts >/dev/null
   "$source/src/pgmq/install.sh" install "$PWD/$source/build"
-  cp "$source"/build/qlog_jobs--*--"$released".sql sql/
+  scripts=("$source"/{build,sql}/*--*--*.sql)
 
-  for script in "$source"/{build,sql}/*--*--*.sql; do
+  # The full scripts are frozen for the patch releases, and the next version replaces them.
+  if is_patch; then
+    scripts+=("$source/sql/qlog--$released.sql" "$source/build/qlog_jobs--$released.sql")
+  else
+    sed -i -E "/  qlog(_jobs)?--$pattern\.sql$/d" test/releases/scripts.sha256
+    cp "$source"/build/qlog_jobs--*--"$released".sql sql/
+  fi
+
+  for script in "${scripts[@]}"; do
     grep -qF "  ${script##*/}" test/releases/scripts.sha256 ||
       (cd "${script%/*}" && sha256sum "${script##*/}") >>test/releases/scripts.sha256
   done
@@ -67,26 +83,34 @@ begin_jobs() {
 # npm and pip read the version only from their own files.
 raise_versions() {
   sed -i "s/^default_version = .*/default_version = '$next'/" qlog.control sql/qlog_jobs.control
-  sed -i -E "1,10s/^( *\"version\": |version = )\"$pattern\.[0-9]+\"/\1\"$next.0\"/" \
+  sed -i -E "1,10s/^( *\"version\": |version = )\"$pattern\.[0-9]+\"/\1\"$next_release\"/" \
     src/clients/node/package.json src/clients/python/pyproject.toml src/console/package{,-lock}.json
-  sed -i -E "s/:$pattern\.[0-9]+-/:$next.0-/" doc/containers.md
+  sed -i -E "s/:$pattern\.[0-9]+-/:$next_release-/" doc/containers.md
+  sed -i "s/^#define RELEASE .*/#define RELEASE \"$next_release\"/" src/pg/worker/main.c
 }
 
 begin_changelog() {
-  local section="## $next.0 (unreleased)\n\nThe extensions \`qlog\` and \`qlog_jobs\` have version $next.\n\n"
+  local section="## $next_release (unreleased)\n\nThe extensions \`qlog\` and \`qlog_jobs\` have version $next.\n\n"
 
   sed -i "/^## /s/(unreleased)/($(git log -1 --format=%cs "$commit"))/" doc/changelog.md
   sed -i "0,/^## /s//$section&/" doc/changelog.md
 }
 
+# The tests call the release 2.0.0 "2.0". The comparison keeps the lists of the last two releases.
 list_release() {
-  printf '%-12s %-9s %s\n' "$released" source "$commit" >>test/releases/history.txt
-  sed -i "/^release: /{s/.*/release: $released/;q}" test/releases/comparison/accepted.txt
+  local name=${last_release%.0} lists=test/releases/comparison/accepted previous
+
+  previous=$(test/releases/history.sh last)
+  printf '%-12s %-9s %s\n' "$name" source "$commit" >>test/releases/history.txt
+  find "$lists" -name '*.txt' ! -name "$previous.txt" -delete
+  sed "1s/release $previous /release $name /; 2q" "$lists/$previous.txt" >"$lists/$name.txt"
 }
 
 freeze_scripts
-begin_qlog
-begin_jobs
+if ! is_patch; then
+  begin_qlog
+  begin_jobs
+fi
 raise_versions
 begin_changelog
 list_release

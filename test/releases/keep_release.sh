@@ -14,11 +14,12 @@ previous=$(awk '$2 == "clusters" { version = $1 } END { print version }' "$list"
 [ "$previous" != "$release" ] || { echo "$list already has the archives of $release" >&2; exit 2; }
 
 install_release() {
-  mkdir "$private/source"
-  git archive "$commit" | tar -x -C "$private/source"
+  local source
+
+  source=$(test/releases/history.sh source "$commit")
   pg_locate
   pg_copy "$private/pg"
-  make -s -j2 -C "$private/source" install install-pgmq PG_CONFIG="$pg_config" DESTDIR="$private/pg"
+  make -s -j2 -C "$source" install install-pgmq PG_CONFIG="$pg_config" DESTDIR="$private/pg"
 }
 
 store_surfaces() {

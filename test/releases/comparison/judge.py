@@ -38,10 +38,10 @@ class Finding:
 
 
 def parse_accepted(text, case_names):
-    """Return the reasons in the text of accepted.txt, by (case, measure, direction). Raise ValueError for a bad line."""
+    """Return the reasons in the text of a file in accepted/, by (case, measure, direction). Raise ValueError for a bad line."""
     reasons = {}
     for number, line in enumerate(text.splitlines(), 1):
-        if not line.strip() or line.startswith(("#", "release:")):
+        if not line.strip() or line.startswith("#"):
             continue
         fields = [field.strip() for field in line.split("|", 3)]
         if len(fields) != 4 or not fields[3]:

@@ -4,8 +4,8 @@
 #   run.sh [--old SIDE] [--new SIDE] [WORD...]
 #   run.sh --list
 #
-# A SIDE is a version such as 1.5, a commit or tag, or "tree" for the working tree. By default the old side is the release that
-# accepted.txt names, and the new side is the tree. A WORD selects the cases whose name contains it.
+# A SIDE is a version such as 1.5, a commit or tag, or "tree" for the working tree. By default the new side is the tree, and the old
+# side is in turn each release that has a list in accepted/. A WORD selects the cases whose name contains it.
 #
 # Environment: QLOG_SEED (1), TEST_JOBS (cases at a time, 8), TEST_DEBUG=0 (builds without assertions), TEST_KEEP=1 (keeps the servers' files).
 set -eu -o pipefail
@@ -24,22 +24,12 @@ commit_of() {
   git rev-parse --verify --quiet "$release^{commit}" || { echo "$1 is no version of qlog, and no commit of this repository." >&2; return 2; }
 }
 
-# source_of COMMIT: prints the directory with its source. That of a commit is kept, so only the first run compiles it.
-source_of() {
-  local dir=build/comparison/$1
-  [ "$1" != tree ] || { echo .; return; }
-  if [ ! -d "$dir" ]; then
-    mkdir -p "$dir.part"
-    git archive "$1" -- . ':!test/stored' | tar -x -C "$dir.part" && mv "$dir.part" "$dir" || return
-  fi
-  echo "$dir"
-}
-
 # install_side NAME COMMIT: fills $private/NAME with a PostgreSQL that has the commit's qlog, and with the commit's packages.
 install_side() (
   side=$private/$1
   as_user mkdir "$side"
-  source=$(source_of "$2")
+  source=.
+  [ "$2" = tree ] || source=$(test/releases/history.sh source "$2")
   pg_locate
   pg_copy "$side/pg"
   mkdir -p "$source/build" "$side/python" "$side/node/qlog-pg"
@@ -49,10 +39,17 @@ install_side() (
   tar -c --dereference -C "$source/src/clients/node" --exclude=node_modules --exclude=test --exclude=example . | tar -x -C "$side/node/qlog-pg"
 )
 
+# compare_with_releases ARGUMENT...: runs this script for each release.
+compare_with_releases() {
+  local list status=0
+  for list in "$here"/accepted/*.txt; do
+    "$here/run.sh" --old "$(basename "$list" .txt)" "$@" || status=$?
+  done
+  return "$status"
+}
+
 main() {
-  local release old new=tree words=() old_commit new_commit release_commit options=() status=0
-  release=$(sed -n 's/^release: *//p' "$here/accepted.txt")
-  old=$release
+  local old='' new=tree words=() old_commit new_commit list options=() status=0
   while [ $# -gt 0 ]; do
     case "$1" in
       --old) old=${2:?needs a side} && shift ;;
@@ -63,12 +60,14 @@ main() {
     esac
     shift
   done
+  [ -n "$old" ] || { compare_with_releases --new "$new" "${words[@]}"; exit; }
   old_commit=$(commit_of "$old")
   new_commit=$(commit_of "$new")
-  release_commit=$(commit_of "$release")
 
-  # The list describes the way from the last release to the tree, so it excuses nothing between two other sides.
-  [ "$old_commit $new_commit" != "$release_commit tree" ] || options=(--accepted accepted.txt)
+  # A list describes the way from its release to the tree, so it excuses nothing between two other sides.
+  for list in "$here"/accepted/*.txt; do
+    [ "$old_commit $new_commit" != "$(commit_of "$(basename "$list" .txt)") tree" ] || options=(--accepted "accepted/${list##*/}")
+  done
 
   test/lib/deps.sh build python3 python3-psycopg
   command -v npm >/dev/null || test/lib/deps.sh only npm

@@ -66,7 +66,7 @@ class Judgement(unittest.TestCase):
 
 class AcceptedList(unittest.TestCase):
     def test_a_line_gives_its_reason(self):
-        text = "# a comment\n\nrelease: 1.6\na   | dead | less | one | two\n"
+        text = "# a comment\n\na   | dead | less | one | two\n"
         self.assertEqual(parse_accepted(text, ["a"]), {("a", "dead", "less"): "one | two"})
 
     def test_bad_lines_are_refused(self):
@@ -75,9 +75,10 @@ class AcceptedList(unittest.TestCase):
                 parse_accepted(text, ["a"])
 
     def test_the_real_list_names_a_release_and_only_existing_cases(self):
-        text = Path(__file__).with_name("accepted.txt").read_text()
-        self.assertRegex(text, r"(?m)^release: \S+$")
-        self.assertLessEqual({case for case, _, _ in parse_accepted(text, NAMES)}, set(NAMES))
+        lists = list(Path(__file__).with_name("accepted").glob("*.txt"))
+        self.assertEqual(len(lists), 2)
+        for path in lists:
+            self.assertLessEqual({case for case, _, _ in parse_accepted(path.read_text(), NAMES)}, set(NAMES))
 
 
 class WholeRun(unittest.TestCase):
