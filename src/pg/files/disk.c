@@ -422,6 +422,8 @@ disk_name_to_blame(QlogDiskState state)
 	return qlog_part_name(part == QLOG_PART_NONE ? QLOG_PART_DATA : part);
 }
 
+bool		qlog_disk_has_refused = false;
+
 /* Raise 53100 for a push, naming the file system that lacks room. */
 static void
 disk_refuse_push(QlogDiskState state)
@@ -429,9 +431,10 @@ disk_refuse_push(QlogDiskState state)
 	const char *name = disk_name_to_blame(state);
 
 	Assert(state != QLOG_DISK_OPEN);
+	qlog_disk_has_refused = true;
 	ereport(ERROR,
 			(errcode(ERRCODE_DISK_FULL),
-			 errmsg("could not push to a queue"),
+			 errmsg(QLOG_PUSH_REFUSED),
 			 state == QLOG_DISK_HIGH ?
 			 errdetail("The file system of %s is filled to more than %d %% (qlog.disk_high_pct), or was and is not down to %d %% (qlog.disk_low_pct) yet.",
 					   name, qlog_disk_high_pct, disk_low_limit()) :

@@ -32,6 +32,12 @@ typedef enum QlogDiskState
 	QLOG_DISK_FULL				/* pieces of the reserve are gone */
 } QlogDiskState;
 
+/* The message with which qlog refuses a push. By this text, pg/sql/fail.h tells that error from others with 53100. */
+#define QLOG_PUSH_REFUSED "could not push to a queue"
+
+/* Set with each such error, because a rollback cannot see its text. pg/xact/xact_leases.c clears and reads it. */
+extern bool qlog_disk_has_refused;
+
 /* Raise 53100 if pushes are refused. Normally reads just one word, so every push can call it. */
 extern void qlog_disk_check_call(void);
 

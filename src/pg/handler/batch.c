@@ -489,8 +489,9 @@ batch_answer_stop(QlogBatch *batch, ErrorData *error)
 	bool		costs_attempt = false;
 
 	/*
-	 * No message is lost for a missing schema, which the handler reports as it does any hold. Any
-	 * other cause ends the job if it lasts, even a full queue.
+	 * No message is lost for a missing schema, which the handler reports as it does any hold, or
+	 * for a push that the disk has no room for. Any other cause ends the job if it lasts, even a
+	 * full queue.
 	 *
 	 * The client of handler_run() waits for the messages, so there the rollback returns them at
 	 * once. Only when they have used up their spared failures, a nack keeps the text of the error.
@@ -500,7 +501,9 @@ batch_answer_stop(QlogBatch *batch, ErrorData *error)
 		(void) batch_fail(batch, QLOG_FAULT_WAIT, call->why_held);
 		return;
 	}
-	if (!call->in_session)
+	if (qlog_is_refused_push(error->sqlerrcode, error->message))
+		(void) batch_fail(batch, QLOG_FAULT_WAIT, error->message);
+	else if (!call->in_session)
 		costs_attempt = batch_fail(batch, QLOG_FAULT_CONFLICT, error->message);
 	else if (batch->spared >= QC_SPARED_MAX && call->njobs == 1)
 		costs_attempt = batch_fail(batch, QLOG_FAULT_ERROR, error->message);

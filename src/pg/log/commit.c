@@ -77,9 +77,10 @@ commit_refuse_if_full(const QcPlan *plan)
 	qlog_disk_check(plan);
 	if (pg_atomic_read_u32(&qlog_shared->store_full) == 0 || !plan->grows)
 		return;
+	qlog_disk_has_refused = true;
 	ereport(ERROR,
 			(errcode(ERRCODE_DISK_FULL),
-			 errmsg("could not push to a queue"),
+			 errmsg(QLOG_PUSH_REFUSED),
 			 errdetail("The checkpoint store of qlog cannot take more: %s",
 					   qlog_shared->workers[QLOG_WORKER_CHECKPOINTER].last_error),
 			 errhint("Raise qlog.checkpoint_max_size, or make room on the file system of qlog.data_directory.")));

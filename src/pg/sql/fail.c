@@ -9,6 +9,7 @@
 #include "pg/base/args.h"
 #include "pg/base/sqlstates.h"
 #include "pg/catalog/longer_form.h"
+#include "pg/files/disk.h"
 #include "pg/message/nack.h"
 #include "pg/shared/gate.h"
 #include "pg/xact/blame.h"
@@ -30,6 +31,12 @@ PG_FUNCTION_INFO_V1(queue_fail);
 
 extern Datum queue_reject(PG_FUNCTION_ARGS);
 
+bool
+qlog_is_refused_push(int sqlstate, const char *message)
+{
+	return sqlstate == ERRCODE_DISK_FULL && message != NULL && strstr(message, QLOG_PUSH_REFUSED) != NULL;
+}
+
 /* Classify an error as if it had met a single message. */
 static QlogFault
 fail_classify(int sqlstate, const char *message)
@@ -40,6 +47,10 @@ fail_classify(int sqlstate, const char *message)
 	 */
 	if (sqlstate == ERRCODE_CONFIGURATION_LIMIT_EXCEEDED)
 		return message != NULL && strstr(message, "temp_file_limit") != NULL ? QLOG_FAULT_ERROR : QLOG_FAULT_WAIT;
+
+	/* Any other 53100 is a conflict, because a job whose own files fill the disk must end. */
+	if (qlog_is_refused_push(sqlstate, message))
+		return QLOG_FAULT_WAIT;
 	if (sqlstate == QLOG_ERRCODE_LEASE_LOST)
 		return QLOG_FAULT_WAIT;
 	if (sqlstate == QLOG_ERRCODE_JOB_HELD)
