@@ -62,10 +62,12 @@ class Runner {
     // A short wait for messages lets the run end soon after the last job.
     const settings = { ...this.#plan.settings, wait: '20 ms' };
     await this.#runs.start({ ...this.#plan, settings, mode, schedules: [] }, async (run) => {
-      const drained = untilEmpty(run, waiting).finally(() => run.stop());
+      const seen = { limits: '' };
+      const drained = untilEmpty(run, waiting, seen).finally(() => run.stop());
       if (await endsWithin(Promise.allSettled([drained]), limitMs)) return drained;
       run.stopAtOnce();
-      throw new TimeoutError(`the queues are not empty after ${timeout}`);
+      const held = seen.limits && `; jobs are held back by ${seen.limits}`;
+      throw new TimeoutError(`the queues are not empty after ${timeout}${held}`);
     });
   }
 

@@ -55,6 +55,22 @@ runTests(
       assert.deepEqual([await written(queue), await stat(queue, 'pushed')], [[3], '1']);
     },
 
+    async 'the timeout of drain names a limit'(queue) {
+      if (released) return;
+      await sql("SELECT qlog.queue_set($1, 'rate_period', '1 h')", queue);
+      await sql("SELECT qlog.queue_set($1, 'rate_limit', '1')", queue);
+      for (const n of [1, 2]) await push(db, queue, n);
+
+      // On a slow machine, a short time can end before the first look.
+      let error;
+      for (const timeout of ['1 s', '5 s', '30 s']) {
+        const runner = new Runner({}, { [queue]() {} }, { log() {} });
+        error = await runner.drain({ timeout }).catch((thrown) => thrown);
+        if (error.message.includes('held back')) break;
+      }
+      assert.equal(error.message.split('held back by ')[1], `rate_limit of queue "${queue}"`);
+    },
+
     async 'drain can be repeated, and has a time limit'(queue) {
       const runner = new Runner(
         {},

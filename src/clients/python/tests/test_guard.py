@@ -120,6 +120,25 @@ class Plain(Guarded):
         self.push(0)
         self.assertRaisesRegex(TimeoutError, "not empty", drain, "200 ms")
 
+    def test_timeout_of_drain_names_a_limit(self):
+        async def handle(job):
+            pass
+
+        for option, value in ("rate_period", "1 h"), ("rate_limit", "1"):
+            sql("SELECT qlog.queue_set(%s, %s, %s)", self.queue, option, value)
+        self.push(1)
+        self.push(2)
+
+        # On a slow machine, a short time can end before the first look.
+        for timeout in "1 s", "5 s", "30 s":
+            with self.assertRaises(TimeoutError) as caught:
+                drained = self.runner(handle).drain(timeout)
+                if self.kind is not Runner:
+                    asyncio.run(drained)
+            if "held back" in str(caught.exception):
+                break
+        self.assertIn(f'held back by rate_limit of queue "{self.queue}"', str(caught.exception))
+
     def test_ambiguous_snooze_fails_only_its_job(self):
         async def handle(job):
             raise Snooze("1h30")

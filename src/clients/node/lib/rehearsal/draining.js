@@ -29,8 +29,18 @@ const UNFINISHED = `
                  ELSE coalesce(options ->> 'partition_concurrency', '0') = '0' END
         AND ${WAITS_FOR_EVER}))
   LIMIT 1`;
+// drain() skips delays, but no limit. The view tells only the kind of limit that a job waits for.
+const HOLDING_LIMITS = `
+  SELECT DISTINCT format('%s of queue "%s"', option, queue) AS name
+  FROM qlog.qlog_blocked_partitions JOIN qlog.qlog_queues USING (queue)
+    JOIN (VALUES ('rate', 'rate_limit'), ('rate', 'partition_rate_limit'),
+                 ('concurrency', 'concurrency_limit'), ('concurrency', 'partition_concurrency')
+         ) AS limits (reason, option) USING (reason)
+  WHERE queue = ANY ($1) AND consumer_group = $2 AND options ->> option <> '0'
+  ORDER BY 1`;
 
 const POLL_MS = 20;
+const LIMITS_EVERY = 5; // polls
 
 /**
  * Makes the waiting messages due. Returns true if only dead letters and endless waits are left.
@@ -58,24 +68,37 @@ async function drainStep({ services, popper, recorder, slots }, statements, wait
 }
 
 /**
+ * Names the limits that hold jobs back. This only explains a timeout, so it never fails.
+ * @param {Run} run
+ * @param {OwnStatements} statements
+ */
+async function holdingLimits({ services: { settings } }, statements) {
+  const values = [settings.queues.map(({ name }) => name), settings.group ?? ''];
+  const rows = await statements.query(HOLDING_LIMITS, values).catch(() => []);
+  return rows.map(({ name }) => name).join(', ');
+}
+
+/**
  * Returns when the queues hold only dead letters and endless waits, or the run stops.
  * @param {Run} run
  * @param {Set<string>} waiting The messages that wait for an event without a timeout.
+ * @param {{ limits: string }} seen Gets the limits that held jobs back at the last look.
  */
-async function untilEmpty(run, waiting) {
+async function untilEmpty(run, waiting, seen) {
   const { log, servers, stopping } = run.services;
   const statements = new OwnStatements(run.services);
   await statements.query('', []); // That connects, so the features of the server are known.
   if (!servers.features.hasMessagesTable) {
     throw new Error('drain() needs the table qlog_messages, which a router and qlog 1.0 lack');
   }
-  while (!stopping.aborted) {
+  for (let polls = 1; !stopping.aborted; polls++) {
     try {
       if (await drainStep(run, statements, waiting)) break;
     } catch (error) {
       if (isPermanent(error)) throw error;
       if (!stopping.aborted) log('trying again:', error);
     }
+    if (polls % LIMITS_EVERY === 0) seen.limits = await holdingLimits(run, statements);
     await sleep(POLL_MS);
   }
   await run.expired?.reportAll(statements);

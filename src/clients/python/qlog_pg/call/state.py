@@ -42,6 +42,9 @@ class RunState:
         self.given_events: dict[str, str] | None = None
         self.waiting_for_ever: set[str] = set()
 
+        # Likewise: the limits that held jobs back at the last look, for the error of its timeout.
+        self.holding_limits: str | None = None
+
         # Only in drain(replay=True): the id, kind and name of each wait that has had its replay.
         self.replayed: set[tuple[str, str, str]] | None = None
 

@@ -13,6 +13,7 @@ from ..db.sql_text import literal, plain_array, text_array
 from ..rules.errors import is_permanent
 
 POLL = 0.02  # seconds
+LIMITS_EVERY = 5  # polls
 
 # The keys whose later jobs cannot run, because of a delayed one that meets the condition. As in
 # Policy.orders(), the options of the queue say which partitions are in order.
@@ -49,10 +50,21 @@ _LOOK = """
             AND (state <> 'delayed' OR visible_at <= now() + '1 s')
             AND (state <> 'ready' OR (queue, partition) NOT IN ({held_up_keys}))))"""
 
+# drain() skips delays, but no limit. The view tells only the kind of limit that a job waits for.
+_HOLDING_LIMITS = """
+    SELECT to_json(coalesce(
+        string_agg(DISTINCT format('%s of queue "%s"', option, queue), ', '), ''))
+    FROM {prefix}qlog_blocked_partitions JOIN {prefix}qlog_queues USING (queue)
+      JOIN (VALUES ('rate', 'rate_limit'), ('rate', 'partition_rate_limit'),
+                   ('concurrency', 'concurrency_limit'), ('concurrency', 'partition_concurrency')
+           ) AS limits (reason, option) USING (reason)
+    WHERE queue = ANY ({queues}) AND consumer_group = {group} AND options ->> option <> '0'"""
+
 
 def drain(state: RunState, recorder: Recorder) -> None:
     """Return when the queues are empty, or the run stops."""
     with contextlib.closing(OwnStatements(state.servers)) as statements:
+        polls = 0
         while not state.stopped.wait(POLL):
             try:
                 if _is_all_done(state, recorder, statements):
@@ -61,6 +73,11 @@ def drain(state: RunState, recorder: Recorder) -> None:
                 # Other errors may go away, and the thread that pops logs a lost server already.
                 if is_permanent(error):
                     raise
+            polls += 1
+            if state.given_events is not None and polls % LIMITS_EVERY == 0:
+                # This only explains a timeout, so its own failure must not end the drain.
+                with contextlib.suppress(psycopg.Error):
+                    state.holding_limits = statements.value(_HOLDING_LIMITS.format(**_names(state)))
 
 
 def _is_all_done(state: RunState, recorder: Recorder, statements: OwnStatements) -> bool:
@@ -84,14 +101,19 @@ def _is_all_done(state: RunState, recorder: Recorder, statements: OwnStatements)
     return stayed_idle and not has_messages
 
 
+def _names(state: RunState) -> dict[str, str]:
+    """Return the values for the placeholders that all statements have."""
+    return {
+        "prefix": state.servers.features.prefix,
+        "queues": text_array(state.settings.queues),
+        "group": literal(state.settings.group or ""),
+    }
+
+
 def _look(state: RunState) -> str:
     """Return SQL that selects whether a message is left. A test's drain() skips all waits."""
-    settings, features = state.settings, state.servers.features
-    names = {
-        "prefix": features.prefix,
-        "queues": text_array(settings.queues),
-        "group": literal(settings.group or ""),
-    }
+    features = state.servers.features
+    names = _names(state)
     if state.given_events is None:
         keys = _HELD_UP_KEYS.format(condition="visible_at > now() + '1 s'", **names)
         return _LOOK.format(held_up_keys=keys, **names)

@@ -159,7 +159,9 @@ class Run(RunState):
             while not self.backlog.is_stopping:
                 self._tick(TICK)
                 if monotonic() > self._drain_deadline and not self.backlog.is_stopping:
-                    self.fail(TimeoutError(_NOT_DRAINED))
+                    limits = self.holding_limits
+                    held = f"; jobs are held back by {limits}" if limits else ""
+                    self.fail(TimeoutError(_NOT_DRAINED + held))
                     self.hurry()
             self.stopped.set()
             while self._must_stop_wait():
