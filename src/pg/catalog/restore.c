@@ -15,10 +15,26 @@
 #include "miscadmin.h"
 #include "utils/guc.h"
 
+#include "pg/base/compat.h"
 #include "pg/base/settings.h"
 #include "pg/catalog/definition.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/namelock.h"
+
+static uint64 restore_number = 0;
+
+void
+qlog_restore_note_setting(const char *name)
+{
+	if (name != NULL && strcmp(name, "check_function_bodies") == 0)
+		restore_number++;
+}
+
+uint64
+qlog_restore_number(void)
+{
+	return restore_number;
+}
 
 bool
 qlog_restore_is_running(void)
@@ -62,8 +78,13 @@ qlog_restore_before_message(QlogName name)
 }
 
 void
-qlog_restore_before_definition(void)
+qlog_restore_before_definition(QlogName name)
 {
+	QlogQueue	queue;
+
+	/* Refuse a role now, or the messages of a real restore would wait behind it. */
+	if (!qlog_may_create_in_database(MyDatabaseId, GetUserId()) && !qlog_queue_find(name, &queue))
+		qlog_acl_check_create(name);
 	qlog_lock_restore(ShareLock);
 }
 

@@ -18,11 +18,17 @@
 /* Has this session the settings with which every dump begins? */
 extern bool qlog_restore_is_running(void);
 
+/* Call this before a SET. Every dump sets check_function_bodies at its beginning, and only there. */
+extern void qlog_restore_note_setting(const char *name);
+
+/* Return a number that changes whenever this session may have begun or ended a restore. */
+extern uint64 qlog_restore_number(void);
+
 /* Call this before each push of a dumped message. It lifts no limit that the current role could not lift itself. */
 extern void qlog_restore_before_message(QlogName name);
 
 /* Call this before a dumped definition is looked at. */
-extern void qlog_restore_before_definition(void);
+extern void qlog_restore_before_definition(QlogName name);
 
 /* May this queue have been made for a dump's messages, so that it is to take these dumped options? */
 extern bool qlog_restore_awaits_definition(QlogName name, const QlogQueue *queue, const QcOptions *dumped);

@@ -22,6 +22,7 @@
 #include "pg/catalog/drop_owned.h"
 #include "pg/catalog/namesakes.h"
 #include "pg/catalog/old_grants.h"
+#include "pg/catalog/restore.h"
 #include "pg/catalog/row_trigger.h"
 #include "pg/catalog/tasks_follow.h"
 #include "pg/catalog/unpublished.h"
@@ -96,6 +97,8 @@ utility_prepare(const Node *statement, bool is_top_level)
 		utility_create_qlog_first((const CreateExtensionStmt *) statement);
 	else if (IsA(statement, AlterExtensionStmt))
 		qlog_update_lock((const AlterExtensionStmt *) statement, is_top_level);
+	else if (IsA(statement, VariableSetStmt))
+		qlog_restore_note_setting(((const VariableSetStmt *) statement)->name);
 }
 
 /*

@@ -6,13 +6,16 @@
 
 #include "access/xact.h"
 #include "catalog/namespace.h"
+#include "catalog/objectaddress.h"
 #include "catalog/pg_depend.h"
 #include "catalog/pg_extension.h"
 #include "catalog/pg_namespace.h"
+#include "commands/dbcommands.h"
 #include "commands/extension.h"
 #include "miscadmin.h"
 #include "storage/lmgr.h"
 
+#include "pg/base/compat.h"
 #include "pg/catalog/extension_lock.h"
 #include "pg/catalog/schemas.h"
 
@@ -44,6 +47,66 @@ schema_names_may_install(const CreateExtensionStmt *statement)
 	return qlog_extension_named(statement->extname) != QLOG_EXTENSION_OTHER;
 }
 
+/*
+ * Refuse a role that does not own one of our extensions. PostgreSQL would do so only once it has the lock, and all
+ * privileged calls would wait behind that request.
+ */
+static void
+schema_names_check_owner(Node *name)
+{
+	ObjectAddress extension = {ExtensionRelationId, get_extension_oid(strVal(name), true), 0};
+
+	if (OidIsValid(extension.objectId) && qlog_extension_named(strVal(name)) != QLOG_EXTENSION_OTHER)
+		check_object_ownership(GetUserId(), OBJECT_EXTENSION, extension, name, NULL);
+}
+
+/* Check the owners of the extensions that PostgreSQL is going to lock for a statement. */
+static void
+schema_names_check_owners(const Node *statement)
+{
+	if (IsA(statement, DropStmt) && ((const DropStmt *) statement)->removeType == OBJECT_EXTENSION)
+	{
+		ListCell   *cell;
+
+		foreach(cell, ((const DropStmt *) statement)->objects)
+			schema_names_check_owner(lfirst(cell));
+	}
+	else if (IsA(statement, CommentStmt) && ((const CommentStmt *) statement)->objtype == OBJECT_EXTENSION)
+		schema_names_check_owner(((const CommentStmt *) statement)->object);
+	else if (IsA(statement, AlterExtensionContentsStmt))
+		schema_names_check_owner((Node *) makeString(((const AlterExtensionContentsStmt *) statement)->extname));
+}
+
+static _Noreturn void
+schema_names_refuse_rename(QlogExtension which)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+			 errmsg("must be superuser to rename a schema that holds extension \"%s\"", qlog_extension_names[which]),
+			 errdetail("Code that runs as a superuser finds the extension by the name of its schema."),
+			 errhint("Create another schema, and move your own objects there.")));
+}
+
+/* Refuse a rename before it waits for the lock. The name may change its meaning, so the checks afterwards still decide. */
+static void
+schema_names_before_rename(const RenameStmt *statement)
+{
+	if (!superuser())
+	{
+		ObjectAddress schema = {NamespaceRelationId, get_namespace_oid(statement->subname, false), 0};
+
+		check_object_ownership(GetUserId(), OBJECT_SCHEMA, schema, (Node *) makeString(statement->subname), NULL);
+		if (!qlog_may_create_in_database(MyDatabaseId, GetUserId()))
+			aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_DATABASE, get_database_name(MyDatabaseId));
+		for (QlogExtension which = 0; which < QLOG_EXTENSIONS; which++)
+		{
+			if (list_member_oid(qlog_schemas_of(which), schema.objectId))
+				schema_names_refuse_rename(which);
+		}
+	}
+	schema_names_lock(FOR_RENAMING);
+}
+
 /* Of our extensions, only qlog can move. That frees the names of its objects in the old schema. */
 static void
 schema_names_before_move(const AlterObjectSchemaStmt *statement)
@@ -52,6 +115,7 @@ schema_names_before_move(const AlterObjectSchemaStmt *statement)
 
 	if (statement->objectType != OBJECT_EXTENSION || qlog_extension_named(strVal(statement->object)) != QLOG_EXTENSION_QLOG)
 		return;
+	schema_names_check_owner(statement->object);
 	schema_names_lock(FOR_INSTALLING);
 	extension = qlog_extension_find(QLOG_EXTENSION_QLOG);
 	if (OidIsValid(extension))
@@ -66,13 +130,15 @@ qlog_schema_names_before(const Node *statement)
 		return NULL;
 	if (IsA(statement, RenameStmt) && ((const RenameStmt *) statement)->renameType == OBJECT_SCHEMA)
 	{
-		schema_names_lock(FOR_RENAMING);
+		schema_names_before_rename((const RenameStmt *) statement);
 		return pstrdup(((const RenameStmt *) statement)->newname);
 	}
 	if (IsA(statement, CreateExtensionStmt) && superuser() && schema_names_may_install((const CreateExtensionStmt *) statement))
 		schema_names_lock(FOR_INSTALLING);
 	else if (IsA(statement, AlterObjectSchemaStmt))
 		schema_names_before_move((const AlterObjectSchemaStmt *) statement);
+	else
+		schema_names_check_owners(statement);
 	return NULL;
 }
 
@@ -89,11 +155,7 @@ qlog_schema_names_check_rename(const char *new_name)
 		if (!list_member_oid(qlog_schemas_of(which), schema))
 			continue;
 		if (!superuser())
-			ereport(ERROR,
-					(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-					 errmsg("must be superuser to rename a schema that holds extension \"%s\"", qlog_extension_names[which]),
-					 errdetail("Code that runs as a superuser finds the extension by the name of its schema."),
-					 errhint("Create another schema, and move your own objects there.")));
+			schema_names_refuse_rename(which);
 		qlog_extension_lock_exclusively(qlog_extension_find(which));
 		qlog_schemas_report_renamed(which, WARNING);
 	}

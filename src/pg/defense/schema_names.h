@@ -13,7 +13,10 @@
 
 #include "nodes/nodes.h"
 
-/* Call this before a utility statement. If that renames a schema, the new name is returned, and otherwise NULL. */
+/*
+ * Call this before a utility statement. If that renames a schema, the new name is returned, and otherwise NULL.
+ * Raises 42501 for a statement that would wait for one of our locks only to be refused.
+ */
 extern const char *qlog_schema_names_before(const Node *statement);
 
 /* Call this after such a rename. Raises 42501 if the schema is one of ours, unless the role is a superuser. */

@@ -270,7 +270,7 @@ qlog_restore_definition(PG_FUNCTION_ARGS)
 	List	   *calls;
 
 	qlog_enter("qlog_restore_definition()");
-	qlog_restore_before_definition();
+	qlog_restore_before_definition(name);
 	if (stores && qlog_stored_deform(trigger->tg_relation, trigger->tg_trigtuple, &given))
 	{
 		QlogQueue	dumped = {0};
