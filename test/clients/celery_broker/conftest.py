@@ -19,9 +19,12 @@ from shop import make_app
 PATIENCE = int(os.environ["PG_TEST_TIMEOUT_DEFAULT"])
 ADMIN = {**psycopg.conninfo.conninfo_to_dict(os.environ["QLOG_ADMIN"]), "dbname": os.environ["PGDATABASE"]}
 
+IS_FULL_RUN = bool(os.environ.get("QLOG_FULL"))
+slow = pytest.mark.skipif(not IS_FULL_RUN, reason="only in a full run")
 
-def direct_url(user: str) -> str:
-    return "postgresql://?" + urlencode({**ADMIN, "user": user})
+
+def direct_url(user: str, **more: object) -> str:
+    return "postgresql://?" + urlencode({**ADMIN, "user": user, **more})
 
 
 def until(condition: Callable[[], object]) -> None:
@@ -69,6 +72,17 @@ class Shop:
 
     def states(self) -> list[str]:
         return [state for state, in self.sql("SELECT state FROM qlog.qlog_messages WHERE queue = 'QUEUE' ORDER BY 1")]
+
+    @contextlib.contextmanager
+    def outage(self, mode: str = "fast") -> Iterator[None]:
+        ((data,),) = self.sql("SHOW data_directory")
+        pg_ctl = ["pg_ctl", "-D", data, "-l", f"{data}/restarted.log", "-t", str(PATIENCE)]
+        subprocess.run([*pg_ctl, "stop", "-m", mode], check=True)
+        try:
+            yield
+        finally:
+            subprocess.run([*pg_ctl, "start"], check=True)
+            self.admin = psycopg.connect(**ADMIN, autocommit=True)
 
     def ping(self) -> list[Any]:
         return self.app.control.ping(limit=1, timeout=PATIENCE)

@@ -10,6 +10,7 @@ from celery import Celery
 from celery.exceptions import Reject
 from kombu import Exchange, Queue
 from kombu.common import Broadcast
+from kombu.exceptions import OperationalError
 
 
 def note(name: str) -> None:
@@ -57,7 +58,24 @@ def fail_twice(task: Any) -> int:
     return task.request.retries
 
 
-def make_app(queue: str, folder: str, **settings: Any) -> Celery:
+def step(task: Any, name: str, gate: str, retries: int = 0) -> None:
+    hold(gate)
+    if task.request.retries < retries:
+        raise task.retry(countdown=0)
+    note(name)
+
+
+def try_to_send(task: Any, queue: str, url: str | None = None) -> None:
+    """Note the queue, and whether the send has failed."""
+    try:
+        task.app.send_task("note", ["sent"], queue=queue, retry=False, connection=url and task.app.connection(url, connect_timeout=0.1))
+    except OperationalError:
+        note(f"failed:{queue}")
+    else:
+        note(f"sent:{queue}")
+
+
+def make_app(queue: str, folder: str, is_new_release: bool = False, **settings: Any) -> Celery:
     """All names begin with `queue`, so that tests do not meet."""
     made = Celery(fixups=[])
     made.conf.update({
@@ -66,8 +84,10 @@ def make_app(queue: str, folder: str, **settings: Any) -> Celery:
         "task_default_queue": queue, "control_exchange": queue, "event_exchange": f"{queue}.events",
         "task_queues": [Queue(queue), Queue(f"{queue}.feeds", Exchange(f"{queue}.topics", "topic"), "feed.#"), Broadcast(f"{queue}.all")],
         **settings})
-    for function in (note, add, total, hold, linger, kill_worker, kill_child, refuse, fail_twice):
-        made.task(function, name=function.__name__, bind=function is fail_twice, shared=False)
+    for function in (note, add, total, hold, linger, kill_worker, kill_child, refuse, fail_twice, step, try_to_send):
+        made.task(function, name=function.__name__, bind=function in (fail_twice, step, try_to_send), shared=False)
+    if is_new_release:
+        made.task(note, name="novel", shared=False)
     return made
 
 

@@ -1,13 +1,12 @@
 """Real workers, through their features and their troubles."""
 import os
 import signal
-import subprocess
 import uuid
 
 import psycopg
 import pytest
 from celery import chord, group
-from conftest import ADMIN, PATIENCE, Shop, direct_url, until
+from conftest import PATIENCE, Shop, direct_url, slow, until
 from kombu import Queue
 
 PONG = {"w@test": {"ok": "pong"}}
@@ -121,6 +120,19 @@ def test_other_dead_letters(shop: Shop) -> None:
     assert shop.runs() == ["innocent", "killer", "killer"]
 
 
+@slow
+def test_a_task_that_old_workers_do_not_know_can_be_redriven(shop: Shop) -> None:
+    old = shop.worker("solo")
+    shop.app.send_task("novel", ["new"])
+    until(lambda: shop.states() == ["dead"])
+    old.terminate()
+    assert old.wait(PATIENCE) == 0
+    shop.configure(is_new_release=True)
+    shop.worker("solo")
+    shop.sql("SELECT qlog.queue_redrive('QUEUE')")
+    until(lambda: shop.runs() == ["new"])
+
+
 def test_a_role_without_create(shop: Shop) -> None:
     shop.sql("CREATE ROLE QUEUE LOGIN")
     shop.admin.execute(f"GRANT USAGE ON SCHEMA {os.environ['QLOG_SCHEMA']} TO {shop.queue}")
@@ -143,15 +155,9 @@ def test_no_task_runs_twice_through_a_restart(shop: Shop) -> None:
         shop.send("hold", name)
     shop.worker("prefork", "--task-events")
     until(lambda: len(shop.runs()) == 2)
-    ((data,),) = shop.sql("SHOW data_directory")
-    pg_ctl = ["pg_ctl", "-D", data, "-l", f"{data}/restarted.log", "-t", str(PATIENCE)]
-    subprocess.run([*pg_ctl, "stop"], check=True)
-    try:
+    with shop.outage():
         (shop.folder / "ends_during").touch()
         until(lambda: "prefetched" in shop.runs() and "not available" in shop.log())
-    finally:
-        subprocess.run([*pg_ctl, "start"], check=True)
-    shop.admin = psycopg.connect(**ADMIN, autocommit=True)
     shop.send("note", "new")
     for name in ("ends_after", "prefetched"):
         (shop.folder / name).touch()

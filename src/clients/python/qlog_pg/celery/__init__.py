@@ -1,6 +1,6 @@
 """qlog as Celery's broker: broker_transport = "qlog_pg.celery:Transport"."""
 
-from .sending import send_through
+from .transaction import send_through
 from .transport import Transport
 
 __all__ = ["Transport", "send_through"]

@@ -49,6 +49,15 @@ def any_readable(sockets: list[int], seconds: float = 0) -> bool:
         return bool(selector.select(seconds))
 
 
+def _names_in(given: dict[str, Any]) -> tuple[str, str]:
+    """Return the database and the role that libpq would ask for. An unknown name is empty."""
+    defaults = [] if "service" in given else psycopg.pq.Conninfo.get_defaults()
+    known = {each.keyword.decode(): os.fsdecode(each.val) for each in defaults if each.val}
+    known.update(given)
+    role = known.get("user", "")
+    return known.get("dbname", role if defaults else ""), role
+
+
 class Database:
     """A pool that all of Kombu's connections in a process share. Any thread may use it."""
 
@@ -56,7 +65,10 @@ class Database:
         given = conninfo_to_dict(url, password=password)
         self._parameters: dict[str, Any] = {**_DEFAULTS, **given}
         self.extension = Extension()
-        self.name = ""
+
+        # A pooler may use other names than the URL. Our first connection corrects them.
+        self.name, self.role = _names_in(given)
+        self._has_connected = False
 
         # By process id, because a forked child must neither use nor close those of its parent.
         self._idle: dict[int, list[psycopg.Connection[Any]]] = defaultdict(list)
@@ -72,23 +84,38 @@ class Database:
                 return db
             db.close()  # All that a server says to an idle connection is that it has ended.
         db = psycopg.connect(autocommit=True, prepare_threshold=None, **self._parameters)
-        found = db.execute(f"SELECT current_database(), * FROM ({FIND}) AS found").fetchone()
+        sql = f"SELECT current_database(), current_user, * FROM ({FIND}) AS found"
+        found = db.execute(sql).fetchone()
         if found is None:
             db.close()
             raise RuntimeError(f"the broker's database lacks qlog; as a superuser: {CREATE_QLOG}")
-        self.name, self.extension = found[0], Extension(*found[1:])
+        self.name, self.role, self.extension = found[0], found[1], Extension(*found[2:])
+        self._has_connected = True
         return db
+
+    def confirmed_name(self) -> str:
+        if not self._has_connected:
+            self.run("SELECT 1")
+        return self.name
 
     def give_back(self, db: psycopg.Connection[Any]) -> None:
         self._idle[os.getpid()].append(db)
 
     def run(self, sql: str, **values: object) -> list[Any]:
         """Run and commit a statement, in which "qlog." stands for the extension's schema."""
+        return self.run_after(None, sql, values)
+
+    def run_after(self, guard: str | None, sql: str, values: dict[str, object]) -> list[Any]:
+        """Like run(). The statements of `guard` come first in the same transaction."""
         try:
             db = self.take()
             try:
+                if guard:
+                    db.execute(f"BEGIN; {guard}")
                 cursor = db.execute(self.extension.qualify(sql), values)
                 rows = [] if cursor.rownumber is None else cursor.fetchall()
+                if guard:
+                    db.commit()
             except BaseException:
                 db.close()  # A task's time limit may have interrupted the statement.
                 raise

@@ -15,10 +15,11 @@ from .database import Database, Unavailable, any_readable, log
 from .leases import QUEUES_MAX, RELEASE, Delivery, Leases
 from .loop import Loop
 from .routes import Routes
+from .suspects import Suspects
 
 _BATCH_MAX = 100
 _REFILL_AFTER = 0.01  # seconds
-_PAUSE = 0.5  # seconds, after a failure and while a suspect waits
+_PAUSE = 0.5  # seconds, after a failure
 
 
 class Fetcher:
@@ -27,7 +28,7 @@ class Fetcher:
         self.queues: list[str] = []
         self._popped: deque[Delivery] = deque()
         self._wait: tuple[psycopg.Connection[Any], int] | None = None  # with its socket
-        self._suspect: Delivery | None = None  # which the last pop has brought
+        self._suspects = Suspects(database, leases)
         self._paused_until = self._popped_at = 0.0
         self._is_outage = False
 
@@ -78,37 +79,29 @@ class Fetcher:
 
     def _fetch(self, prefetch: int) -> None:
         self._leases.send_unsent()
-        held, suspect = self._leases.held, self._suspect
+        held = self._leases.held
         room = min(prefetch - len(held), _BATCH_MAX) if prefetch else _BATCH_MAX
-        if self._is_waiting() or room <= 0 or (suspect and suspect.tag in held):
+        if self._is_waiting() or room <= 0 or self._suspects.is_running():
             return
 
         # Quick tasks share a pop: while less than half of the places are free, it waits a moment.
         if 0 < prefetch < 2 * len(held) and time.monotonic() < self._popped_at + _REFILL_AFTER:
             return
         queues = random.sample(self.queues, len(self.queues))
-        if suspect and suspect.queue in queues:
+        if suspect := self._suspects.next_in_turn(queues):
+            if held or not self._suspects.recall(suspect):
+                return
+
             # A retry comes first in its queue, but other queues could keep this worker busy.
             queues, room = [suspect.queue], 1
         popped = self._leases.pop(queues, room)
         self._is_outage, self._popped_at = False, time.monotonic()
-        self._popped.extend(self._isolate_suspect(popped))
-        if not popped:
+        self._popped.extend(self._suspects.sift(popped, self.queues))
+        has_no_work = not popped and not held
+        if has_no_work and self._suspects.offer_turn():
+            return  # A wait would put off that turn.
+        if not self._popped:
             self._begin_wait()
-
-    def _isolate_suspect(self, popped: list[Delivery]) -> list[Delivery]:
-        """A suspect is only ever held alone. So only a task that kills its worker dies of it."""
-        self._suspect = next((each for each in popped if self._leases.is_suspect(each)), None)
-        if self._suspect is None:
-            return popped
-        is_idle = len(self._leases.held) == len(popped)
-        kept = [self._suspect] if is_idle else []
-        for each in popped:
-            if each not in kept:
-                self._leases.answer(each.tag, RELEASE)
-        if not is_idle:
-            self._pause()
-        return kept
 
     def _begin_wait(self) -> None:
         db = self._database.take()

@@ -36,6 +36,10 @@ _IS_SUSPECT = f"""
             SELECT (options->>'retry_limit')::int FROM qlog.qlog_queues WHERE queue = %(queue)s))"""
 
 
+def release_for(seconds: float) -> str:
+    return f"SELECT qlog.queue_release({_MESSAGE}, interval '{seconds:f} s')"
+
+
 class Delivery(NamedTuple):
     queue: str
     lease: int

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import os
 import socket
 import time
 from typing import Any, Callable
@@ -15,6 +16,7 @@ class Loop:
         """`deliver` hands out the next message without waiting, and tells whether there was one."""
         self._deliver, self._is_holding = deliver, is_holding
         self._sockets: list[int] = []  # of the connections that wait for messages
+        self._copies: dict[int, int] = {}  # of those sockets, for the hub
         self._hub: Any = None
         self._is_awake = False
         self._active_at = 0.0
@@ -36,12 +38,17 @@ class Loop:
     def watch(self, waiting: int) -> None:
         self._sockets.append(waiting)
         if self._hub is not None:
-            self._hub.add_reader(waiting, self.wake)
+            # libpq closes a broken socket. If a forked child still has it, epoll would go on
+            # reporting it, and a closed descriptor cannot be removed from there.
+            self._copies[waiting] = os.dup(waiting)
+            self._hub.add_reader(self._copies[waiting], self.wake)
 
     def unwatch(self, waiting: int) -> None:
         self._sockets.remove(waiting)
-        if self._hub is not None:
-            self._hub.remove(waiting)
+        if (copy := self._copies.pop(waiting, None)) is not None:
+            if self._hub is not None:
+                self._hub.remove(copy)
+            os.close(copy)
 
     def wake(self) -> None:
         if self._hub is not None and not self._is_awake:

@@ -10,20 +10,27 @@ import re
 import sys
 import threading
 import uuid
-from typing import Any, Callable
+from functools import partial
+from typing import Any, Callable, TypeVar
 from urllib.parse import unquote
 
 import psycopg
+from kombu.exceptions import KombuError
 from kombu.transport import TRANSPORT_ALIASES, base, virtual
 from kombu.utils.json import loads
 
 from ..time.durations import as_seconds
+from .callers import is_heartbeat, is_publishing_task
 from .database import Unavailable, database_at, log, warn_once
 from .fetching import Fetcher
 from .leases import ACK, REJECT, RELEASE, REQUEUE, UNREADABLE, Delivery, Leases
 from .loop import Loop
-from .routes import NO_CONTROL, PRIVATE_NAME, Routes
+from .outages import outlast_outage
+from .routes import PRIVATE_NAME, Routes
 from .sending import send_other, send_task
+from .transaction import Transaction, callers_transaction
+
+T = TypeVar("T")
 
 _PASSWORD = re.compile(r"^(\w+://[^:@/]*):([^@/]*)(?=@)")
 
@@ -38,7 +45,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]
     def __init__(self, transport: Transport, **options: Any) -> None:
         super().__init__(transport, **options)
         self._transport, self._routes = transport, transport.routes
-        self._run = transport.database.run
+        self._database, self._patiently = transport.database, transport.patiently
         self._takers: dict[str, tuple[str, bool, Callable[[Any], object]]] = {}  # by consumer tag
         self.leases = Leases(transport.database, transport.lease)
         self.fetcher = Fetcher(transport.database, self._routes, self.leases, transport.loop)
@@ -50,7 +57,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]
 
     def _store(self, queue: str) -> None:
         try:
-            self._routes.store(queue)
+            self._patiently(self._routes.declare, queue, self._transport.publishing_in())
         except Unavailable:
             # A worker declares its queue for commands again after a failed reply. The error would
             # make it forget its tasks, and the next renewal stores that queue anyway.
@@ -97,12 +104,16 @@ class Channel(virtual.Channel):  # type: ignore[misc]
     def _figure(self, queue: str, expression: str) -> int:
         """Return 0 if the queue is missing."""
         sql = f"SELECT {expression} FROM qlog.qlog_stat_queues WHERE queue = %(queue)s"
-        return sum(figure for (figure,) in self._run(sql, queue=self._name(queue)))
+        rows = self._patiently(self._database.run, sql, queue=self._name(queue))
+        return sum(figure for (figure,) in rows)
 
     def _has_queue(self, queue: str, **_: Any) -> bool:
         return bool(self._figure(queue, "1"))
 
     def _size(self, queue: str) -> int:
+        if self._transport.publishing_in():
+            return 0  # Nobody reads the answer to this declaration.
+
         # Each declaration asks, and that of a queue for commands must succeed in an outage.
         return self._figure(queue, "ready") if self._name(queue) == queue else 0
 
@@ -113,20 +124,56 @@ class Channel(virtual.Channel):  # type: ignore[misc]
         self._inplace_augment_message(message, exchange, routing_key)
         if message["properties"].get("priority"):
             warn_once("qlog ignores priorities; give urgent tasks a queue and workers of their own")
-        is_task = "task" in message["headers"]
-        queues = self._routes.queues_for(exchange, routing_key or "") if exchange else [routing_key]
+        if "task" in message["headers"]:
+            self._publish_task(message, exchange, routing_key)
+            return
+        try:
+            self._publish_other(message, exchange, routing_key)
+        except Unavailable:
+            # Kombu would retry a heartbeat until the outage ends. That blocks the event loop,
+            # which enforces time limits and carries out a shutdown.
+            if not is_heartbeat():
+                raise
+
+    def _queues_for(self, exchange: str, key: str, transaction: Transaction | None) -> list[str]:
+        if transaction is None:
+            self._routes.store_deferred()
+        return self._routes.queues_for(exchange, key or "", transaction) if exchange else [key]
+
+    def _publish_task(self, message: Any, exchange: str, key: str) -> None:
+        transaction = callers_transaction(self._transport.django_alias)
+        queues = self._patiently(self._queues_for, exchange, key, transaction)
         for queue in queues:
-            if is_task:
-                send_task(self._transport.database, queue, message, self._transport.django_alias)
-            else:
-                send_other(self._transport.database, self._routes, queue, message)
-        if not queues and is_task:
-            route = f'the exchange "{exchange}" with the key "{routing_key}"'
-            if not self._routes.has_table():
-                raise LookupError(f"sending to {route} needs privileges on qlog_celery.binding")
+            self._patiently(send_task, self._database, queue, message, transaction)
+        if not queues:
+            route = f'the exchange "{exchange}" with the key "{key}"'
+            access, _ = self._patiently(self._routes.reader, transaction)
+            if access.is_refused:
+                advice = f". {access.advice()}" if access.stranger else ""
+                raise LookupError(
+                    f"sending to {route} needs privileges on qlog_celery.binding{advice}"
+                )
             log.warning("a task is discarded, because no queue is bound to %s", route)
-        elif not queues and exchange.endswith(".pidbox") and not self._routes.has_table():
-            warn_once(NO_CONTROL)
+
+    def _publish_other(self, message: Any, exchange: str, key: str) -> None:
+        reached = [
+            self._patiently(send_other, self._database, self._routes, queue, message)
+            for queue in self._patiently(self._queues_for, exchange, key, None)
+        ]
+        if not any(reached) and (exchange or "").endswith(".pidbox"):
+            if not self._routes.table.is_usable():
+                self._routes.warn_of_no_control()
+            self._report_lost_revoke(message)
+
+    def _report_lost_revoke(self, message: Any) -> None:
+        # A process may be able to sign a command, but not to read one.
+        with contextlib.suppress(KombuError):
+            command = self.Message(message, channel=self, accept=[message["content-type"]]).decode()
+            if isinstance(command, dict) and str(command.get("method")).startswith("revoke"):
+                log.error(
+                    "a revoke has reached no worker, so its tasks may still run: %s",
+                    command.get("arguments"),
+                )
 
     def basic_consume(
         self, queue: str, no_ack: bool, callback: Any, consumer_tag: str, **_: Any
@@ -234,9 +281,17 @@ class Transport(virtual.Transport):  # type: ignore[misc]
             client.password = unquote(found[2])
             client.hostname = _PASSWORD.sub(r"\1", client.hostname)
         self.database = database_at(client.hostname, client.password)
-        self.database.run("SELECT 1")
+        if self.publishing_in() is None:
+            self.patiently(self.database.run, "SELECT 1")
         self.routes = Routes(self.database)
         return super().establish_connection()
+
+    def publishing_in(self) -> Transaction | None:
+        """Return the caller's transaction, if Kombu connects or declares for a task to join it."""
+        return callers_transaction(self.django_alias) if is_publishing_task() else None
+
+    def patiently(self, step: Callable[..., T], *arguments: Any, **values: Any) -> T:
+        return outlast_outage(partial(step, *arguments, **values), self.django_alias)
 
     def register_with_event_loop(self, connection: Any, hub: Any) -> None:
         self.loop.attach(hub)

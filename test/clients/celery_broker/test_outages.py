@@ -1,0 +1,147 @@
+"""Tasks that send while the server is away, and connections that break."""
+import os
+import random
+import signal
+import socket
+import time
+
+import pytest
+from celery import chain, chord
+from conftest import IS_FULL_RUN, PATIENCE, Shop, direct_url, slow, until
+from kombu.asynchronous import Hub
+from kombu.exceptions import OperationalError
+from qlog_pg.celery.loop import Loop
+
+SEED = os.environ.get("QLOG_SEED", "1")
+WAITS = "a task waits for the broker"
+
+
+def send_wave(shop: Shop, gate: str, chance: random.Random) -> set[str]:
+    """Send a retry, a chain and a chord. Three tasks wait at the gate. Return the names of all steps."""
+    names = []
+
+    def step(kind: str, retries: int):
+        names.append(f"{gate}:{kind}{len(names)}")
+        return shop.app.tasks["step"].si(names[-1], gate, retries)
+
+    step("retry", chance.randint(1, 3)).delay()
+    chain(step("link", 0), *[step("link", chance.randint(0, 1)) for _ in range(chance.randint(1, 3))]).delay()
+    chord([step("header", chance.randint(0, 1))])(step("callback", chance.randint(0, 1)), interval=0.1)
+    until(lambda: shop.runs().count(gate) >= 3)
+    return set(names)
+
+
+@pytest.mark.parametrize("pool, acks_late", [("prefork", False), pytest.param("prefork", True, marks=slow), pytest.param("threads", True, marks=slow)])
+def test_restarts_lose_nothing_that_a_calm_twin_runs(shop: Shop, pool: str, acks_late: bool) -> None:
+    # Kombu's own retries would only call for longer outages.
+    shop.configure(broker_url=direct_url("app"), task_acks_late=acks_late, task_publish_retry=False, result_chord_retry_interval=0.1)
+    shop.worker(pool, "--concurrency=4", "--without-mingle")
+
+    def run_wave(gate: str, chance: random.Random) -> set[str]:
+        names = send_wave(shop, gate, chance)
+        if gate.startswith("calm"):
+            (shop.folder / gate).touch()
+        else:
+            with shop.outage(chance.choice(["fast", "immediate"])):
+                (shop.folder / gate).touch()
+                time.sleep(chance.uniform(0.5, 1.5))
+        give_up_at = time.monotonic() + PATIENCE / 2
+        until(lambda: names <= set(shop.runs()) or time.monotonic() > give_up_at)
+        return {name.removeprefix(gate) for name in names & set(shop.runs())}
+
+    for wave in range(3 if IS_FULL_RUN else 1):
+        calm, restarted = (run_wave(f"{twin}{wave}", random.Random(f"{SEED} {pool} {wave}")) for twin in ("calm", "restarted"))
+        assert len(calm) >= 5
+        assert restarted == calm, f"QLOG_SEED={SEED}"
+    until(lambda: shop.states() == [])
+
+
+@pytest.mark.parametrize("pool", ["threads", pytest.param("prefork", marks=slow), pytest.param("solo", marks=slow)])
+def test_a_cold_shutdown_ends_the_wait_and_keeps_the_task(shop: Shop, pool: str) -> None:
+    shop.configure(broker_url=direct_url("app"))
+    shop.send("step", "done", "gate", 1)
+    worker = shop.worker(pool, "--without-mingle", "--task-events")
+    until(shop.runs)
+    with shop.outage():
+        (shop.folder / "gate").touch()
+        until(lambda: WAITS in shop.log())
+        worker.send_signal(signal.SIGQUIT)
+        worker.wait(PATIENCE)
+    assert shop.states() == ["leased"]
+
+
+@slow
+def test_a_task_that_a_cold_shutdown_interrupts_runs_again(shop: Shop) -> None:
+    shop.send("step", "done", "gate")
+    worker = shop.worker("prefork", "--without-mingle")
+    until(shop.runs)
+    worker.send_signal(signal.SIGQUIT)
+    worker.wait(PATIENCE)
+    (shop.folder / "gate").touch()
+    shop.worker("solo", "--without-mingle")
+    until(lambda: shop.states() == [])
+    assert shop.runs() == ["done", "gate", "gate"]
+
+
+@slow
+def test_a_warm_shutdown_waits_for_the_send(shop: Shop) -> None:
+    shop.configure(broker_url=direct_url("app"), task_acks_late=False)
+    shop.send("step", "done", "gate", 1)
+    worker = shop.worker("prefork", "--without-mingle")
+    until(lambda: shop.runs() and not shop.states())
+    with shop.outage():
+        (shop.folder / "gate").touch()
+        until(lambda: WAITS in shop.log())
+        worker.terminate()
+    assert worker.wait(PATIENCE) == 0
+    assert shop.states() == ["ready"] or "done" in shop.runs()
+
+
+def test_time_limits_end_the_wait(shop: Shop) -> None:
+    shop.configure(broker_url=direct_url("app"))
+    shop.send("step", "soft", "gate", 1, soft_time_limit=5)
+    shop.send("step", "hard", "gate", 1, time_limit=5)
+    shop.send("hold", "next")
+    shop.send("hold", "next")
+    shop.worker("prefork", "--without-mingle")
+    until(lambda: len(shop.runs()) >= 2)
+    with shop.outage():
+        (shop.folder / "gate").touch()
+        until(lambda: shop.runs().count("next") == 2)
+
+
+def test_a_task_does_not_wait_after_other_errors(shop: Shop) -> None:
+    full, paused, other = (f"{shop.queue}.{name}" for name in ("full", "paused", "other"))
+    for name in (full, paused):
+        shop.send("note", "first", queue=name)
+        shop.send("try_to_send", name)
+    shop.send("try_to_send", other, direct_url("nobody"))
+    shop.sql("SELECT qlog.queue_set('QUEUE.full', 'max_bytes', '1'), qlog.queue_pause('QUEUE.paused')")
+    shop.worker("solo", "--without-mingle")
+    until(lambda: len(shop.runs()) == 3 or WAITS in shop.log())
+    assert shop.runs() == [f"failed:{name}" for name in (full, other, paused)]
+
+
+def test_no_send_waits_outside_a_worker(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(shop.folder)
+    shop.configure(broker_url=direct_url("app", host=shop.folder), broker_connection_timeout=0.1, broker_transport_options={"max_retries": 0})
+    with pytest.raises(OperationalError):
+        shop.send("note", "lost", retry=False)
+    shop.app.tasks["try_to_send"].apply(["eager"])
+    assert shop.runs() == ["failed:eager"]
+
+
+def test_a_broken_socket_that_a_child_has_inherited_leaves_the_event_loop() -> None:
+    hub, loop = Hub(), Loop(lambda: False, lambda: False)
+    loop.attach(hub)
+    ours, servers = socket.socketpair()
+    number = ours.fileno()
+    loop.watch(number)
+    with ours.dup():  # as a fork does
+        servers.close()
+        assert len(hub.poller.poll(0)) == 1
+        ours.close()  # as libpq does
+        loop.unwatch(number)
+        assert not hub.poller.poll(0)
+    loop.detach()
+    hub.close()

@@ -1,0 +1,100 @@
+"""Tasks that have lost their worker twice, beside other work. The test plays the worker, and sets the clock of the turns."""
+import contextlib
+import random
+from collections.abc import Iterator
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from conftest import Shop, until
+from kombu import Queue
+from qlog_pg.celery import suspects
+
+
+class Worker:
+    def __init__(self, connection: Any) -> None:
+        self.connection, self.now = connection, 1.0
+        self.held: dict[str, Any] = {}
+        self.got: list[str] = []
+
+    def take(self, message: Any) -> None:
+        name = message.payload[0][0]
+        self.held[name] = message
+        self.got.append(name)
+        assert len(self.held) == 1 or not any(each.startswith("suspect") for each in self.held)
+
+    def look(self, seconds: float = 0) -> None:
+        self.now += seconds
+        with contextlib.suppress(TimeoutError):
+            self.connection.drain_events(timeout=0.02)
+
+    def finish(self, name: str, seconds: float) -> None:
+        self.now += seconds
+        self.held.pop(name).ack()
+
+    def finish_oldest(self, seconds: float) -> None:
+        """Fill the worker's places as far as it wants to, and end one task."""
+        until(lambda: self.look() or self.held)
+        for _ in range(4):
+            self.look()
+        self.finish(next(iter(self.held)), seconds)
+
+
+@pytest.fixture
+def worker(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> Iterator[Worker]:
+    with shop.app.connection() as connection:
+        made = Worker(connection)
+        monkeypatch.setattr(suspects, "time", SimpleNamespace(monotonic=lambda: made.now))
+        monkeypatch.setattr(suspects, "random", random.Random(1))
+        with connection.Consumer([Queue(shop.queue)], on_message=made.take, prefetch_count=4):
+            yield made
+
+
+def make_suspects(shop: Shop, count: int) -> None:
+    for n in range(count):
+        shop.send("note", f"suspect{n}")
+    for _ in range(2):
+        leases = [shop.sql("SELECT lease_id FROM qlog.queue_pop('QUEUE', lease => '1 h')")[0][0] for _ in range(count)]
+        shop.sql(f"SELECT qlog.queue_renew(id, '1 ms') FROM unnest(ARRAY{leases}) AS id")
+        until(lambda: shop.sql("SELECT ready FROM qlog.qlog_stat_queues WHERE queue = 'QUEUE'") == [(count,)])
+
+
+def failures(shop: Shop) -> int:
+    return shop.sql("SELECT sum(attempt) FROM qlog.qlog_messages WHERE queue = 'QUEUE' AND state <> 'leased'")[0][0]
+
+
+def test_other_tasks_wait_for_one_suspect_and_not_for_all(shop: Shop, worker: Worker) -> None:
+    make_suspects(shop, 3)
+    for n in range(5):
+        shop.send("note", f"quick{n}")
+    worker.finish_oldest(600)
+    for _ in range(7):
+        worker.finish_oldest(1)
+
+    # The last two did not wait for their turn, because there was nothing else to do.
+    assert [name[:-1] for name in worker.got] == ["suspect"] + ["quick"] * 5 + ["suspect"] * 2
+
+
+def test_a_long_task_and_a_suspect_do_not_stop_their_worker(shop: Shop, worker: Worker) -> None:
+    shop.send("note", "long")
+    until(lambda: worker.look() or worker.held)
+    make_suspects(shop, 1)
+    for n in range(5):
+        shop.send("note", f"quick{n}")
+        until(lambda n=n: worker.look(1 if n == 0 else 0) or len(worker.held) == 2)  # Only the first waits for a turn to end.
+        worker.finish(f"quick{n}", 600)
+    assert failures(shop) == 2
+    worker.finish("long", 1)
+    worker.finish_oldest(1)
+    assert (worker.got[-1], shop.states()) == ("suspect0", [])
+
+
+def test_a_backlog_does_not_starve_suspects(shop: Shop, worker: Worker) -> None:
+    shop.send("note", "first")
+    until(lambda: worker.look() or worker.held)
+    make_suspects(shop, 2)
+    for n in range(100):
+        shop.send("note", f"backlog{n}")
+    while not {"suspect0", "suspect1"} <= set(worker.got):
+        worker.finish_oldest(20)
+    assert "ready" in shop.states()
