@@ -12,6 +12,7 @@
 #include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
 #include "core/delivery/standing.h"
+#include "core/state/concurrency.h"
 #include "core/state/walk.h"
 
 /* Keep the message in walk->oldest if it is the oldest so far. */
@@ -53,6 +54,9 @@ overdue_note_cursor(QcState *st, QcOverdue *walk, const QcCursor *cursor)
 	if (cursor->nready == 0 || qc_partition_stale(st, partition))
 		return;
 	walk->awaits_token |= qc_cursor_awaits_token(st, cursor);
+
+	/* Below the server's own limit, only the option can leave a cursor without room. */
+	walk->awaits_place |= cursor->nleased < st->max_leased && qc_cursor_room(st, cursor) == 0;
 
 	/* nready counts all due messages: the retries, and the fresh ones that were never delivered. */
 	due_retries = cursor->nflights - cursor->nleased - cursor->nwaiting;

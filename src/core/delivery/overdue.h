@@ -28,6 +28,7 @@ typedef struct QcOverdue
 								 * pieces ... */
 	uint64_t	behind_split;	/* ... and the fresh messages there */
 	bool		awaits_token;	/* some message waits only for partition_rate_limit */
+	bool		awaits_place;	/* some message waits for partition_concurrency */
 
 	/*
 	 * The oldest message of the last step, whose time only its record knows. Its partition is NULL

@@ -302,6 +302,16 @@ options_warn_of_cut_delay(const QcOptions *before, const QcOptions *after)
 				 errhint("Raise or reset \"retry_delay_max\".")));
 }
 
+/* Warn if a rate's period is given without its limit, but with that of the other rate. */
+static void
+options_warn_of_lone_period(const QcOptions *options, QcOption period, QcOption limit, QcOption other_period, QcOption other_limit)
+{
+	if ((options->set & (1u << period)) != 0 && options->value[limit] == 0 && options->value[other_limit] != 0)
+		ereport(WARNING,
+				(errmsg("\"%s\" has no effect without \"%s\"", qc_option_info(period)->name, qc_option_info(limit)->name),
+				 errhint("The period of \"%s\" is \"%s\".", qc_option_info(other_limit)->name, qc_option_info(other_period)->name)));
+}
+
 void
 qlog_options_warn_of_surprises(const QcOptions *before, const QcOptions *after)
 {
@@ -315,6 +325,13 @@ qlog_options_warn_of_surprises(const QcOptions *before, const QcOptions *after)
 					 errhint("For no limit, set it to 'none'.")));
 	}
 	options_warn_of_cut_delay(before, after);
+
+	/* queue_set changes one option at a time, so there the limit may follow. */
+	if (before == NULL)
+	{
+		options_warn_of_lone_period(after, QC_OPT_RATE_PERIOD, QC_OPT_RATE_LIMIT, QC_OPT_PARTITION_RATE_PERIOD, QC_OPT_PARTITION_RATE_LIMIT);
+		options_warn_of_lone_period(after, QC_OPT_PARTITION_RATE_PERIOD, QC_OPT_PARTITION_RATE_LIMIT, QC_OPT_RATE_PERIOD, QC_OPT_RATE_LIMIT);
+	}
 }
 
 /* Append a value as JSON, in a form that qlog_options_parse() accepts. */

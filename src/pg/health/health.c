@@ -241,9 +241,14 @@ health_add_behind(Health *health, const QlogStatGroup *group, const QlogStatOver
 {
 	const char *limit = group->at_limit;
 
-	/* Throttled partitions are the cause only if the consumers keep up with the others. */
-	if (limit == NULL && overdue->awaits_token && (group->backlog.ready == 0 || group->waiting > 0))
-		limit = "partition_rate_limit";
+	/* Partitions at a limit are the cause only if the consumers keep up with the others. */
+	if (limit == NULL && (group->backlog.ready == 0 || group->waiting > 0))
+	{
+		if (overdue->awaits_token)
+			limit = "partition_rate_limit";
+		else if (overdue->awaits_place)
+			limit = "partition_concurrency";
+	}
 	qlog_health_add(health, SEVERITY_WARNING, "behind",
 					psprintf("A message has waited for a consumer for %s.", health_duration(waited)),
 					limit == NULL ? "Add consumers. If they are idle, qlog_blocked_partitions shows what blocks the messages." :

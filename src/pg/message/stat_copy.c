@@ -172,7 +172,7 @@ qlog_stat_overdue(uint64 id, const QlogStatGroup *row, bool any_message)
 			due = Max(qlog_shared->serves_since, qlog_unix_us(PgStartTime));
 		since = Min(since, qlog_told(due));
 	}
-	return (QlogStatOverdue) {since, walk.split, walk.behind_split, walk.awaits_token};
+	return (QlogStatOverdue) {since, walk.split, walk.behind_split, walk.awaits_token, walk.awaits_place};
 }
 
 uint32

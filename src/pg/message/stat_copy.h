@@ -59,6 +59,7 @@ typedef struct QlogStatOverdue
 	uint64		split;			/* these three as in QcOverdue */
 	uint64		behind_split;
 	bool		awaits_token;
+	bool		awaits_place;
 } QlogStatOverdue;
 
 /* A partition's figures, copied under the state lock. `blocked` refers to an unsettled push. */
