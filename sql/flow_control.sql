@@ -89,3 +89,28 @@ RESET client_min_messages;
 SELECT partition FROM qlog_messages WHERE queue = 'flow';
 SELECT queue_drop('flow');
 DROP FUNCTION flow_job;
+
+-- A fair pop deals its batch out, also under max_bytes or a limit, and in several slices.
+SELECT queue_create('flow', '{"fair_partitions": true, "partition_concurrency": 10000, "lease": "1 h"}');
+SELECT count(queue_push('flow', '1', 'k' || i % 5)) FROM generate_series(1, 6000) i;
+SELECT array_agg(count) FROM (SELECT count(*) FROM queue_pop('flow', 10) GROUP BY partition) shares;
+SELECT array_agg(count) FROM (SELECT count(*) FROM queue_pop('flow', 3500) GROUP BY partition) shares;
+SELECT queue_set('flow', 'concurrency_limit', '3515');
+SELECT array_agg(count) FROM (SELECT count(*) FROM queue_pop('flow', 100) GROUP BY partition) shares;
+SELECT queue_set('flow', 'concurrency_limit', '0');
+SELECT count(*) FROM queue_pop('flow', 20, max_bytes => 11);
+
+-- More consumers do not help partitions that are at their limit.
+TABLE advice;
+SELECT queue_set('flow', 'partition_concurrency', '2');
+SELECT count(*) FROM queue_pop('flow');
+TABLE advice;
+SELECT queue_drop('flow');
+
+-- A period with only the limit of the other rate is probably a mistake.
+BEGIN;
+SELECT queue_create('flow1', '{"partition_rate_limit": 10, "rate_period": "1 min"}');
+SELECT queue_create('flow2', '{"rate_limit": 10, "partition_rate_period": "1 min"}');
+SELECT queue_create('flow3', '{"rate_limit": 10, "rate_period": "1 min", "partition_rate_limit": 1}');
+SELECT queue_create('flow4', '{"rate_period": "1 min"}');
+ROLLBACK;

@@ -174,6 +174,114 @@ test_fairness(void)
 	machine_end(&m);
 }
 
+/* Return the messages of a key in a lease. */
+static uint32_t
+share_of(const LimitedLease *lease, uint32_t key)
+{
+	uint32_t	n = 0;
+
+	for (uint32_t i = 0; i < lease->nruns; i++)
+		n += lease->runs[i].partition == LIMITED_ID(key) ? lease->runs[i].count : 0;
+	return n;
+}
+
+static void
+begin_fair(uint32_t keys, uint32_t messages)
+{
+	begin(keys, messages);
+	limited_set(&m, QC_OPT_PARTITION_CONCURRENCY, 100);
+	limited_set(&m, QC_OPT_FAIR_PARTITIONS, 1);
+}
+
+/* Pop from three keys with so many leased and ready messages. */
+static void
+check_deal(const uint32_t *leased, const uint32_t *ready, uint32_t batch)
+{
+	uint32_t	all = ready[0] + ready[1] + ready[2];
+	QcPopRequest request = {.batch = batch, .max_partitions = batch, .look = true};
+	LimitedLease look = {0};
+	LimitedLease lease;
+
+	begin_fair(3, 1);
+	for (uint32_t i = 0; i < 3; i++)
+	{
+		if (leased[i] + ready[i] > 1)
+			machine_push(&m, 1, LIMITED_ID(i + 1), leased[i] + ready[i] - 1);
+		if (leased[i] > 0)
+			CHECK_U64(limited_pop(&m, i + 1, leased[i]).count, leased[i]);
+	}
+	request.queue = limited_queue(&m);
+	request.group = limited_group(&m);
+	(void) qc_pop_choose(m.st, &request, look.runs, LIMITED_BATCH_MAX, &look.nruns);
+	lease = limited_pop(&m, LIMITED_ANY, batch);
+	CHECK_U64(lease.count, batch < all ? batch : all);
+	for (uint32_t a = 0; a < 3; a++)
+	{
+		uint32_t	share = share_of(&lease, a + 1);
+
+		CHECK_U64(share_of(&look, a + 1), share);
+
+		/* No message could have gone to a key with fewer. */
+		for (uint32_t b = 0; b < 3 && share > 0; b++)
+			CHECK(share_of(&lease, b + 1) == ready[b] || leased[a] + share <= leased[b] + share_of(&lease, b + 1) + 1);
+	}
+	machine_end(&m);
+}
+
+static void
+test_fair_shares(void)
+{
+	static const uint32_t loads[] = {0, 1, 6};
+	static const uint32_t backlogs[] = {1, 3, 20};
+	LimitedLease lease;
+
+	begin_fair(5, 40);
+	lease = limited_pop(&m, LIMITED_ANY, 10);
+	for (uint32_t key = 1; key <= 5; key++)
+		CHECK_U64(share_of(&lease, key), 2);
+	machine_end(&m);
+
+	/* A pop holds as few ordered keys as it can, so that other workers find some. */
+	begin(5, 40);
+	limited_set(&m, QC_OPT_FAIR_PARTITIONS, 1);
+	for (int worker = 0; worker < 5; worker++)
+		CHECK_U64(limited_pop(&m, LIMITED_ANY, 10).runs[0].count, 10);
+	machine_end(&m);
+
+	for (uint32_t i = 0; i < 27 * 27; i += 5)
+	{
+		uint32_t	leased[] = {loads[i % 3], loads[i / 3 % 3], loads[i / 9 % 3]};
+		uint32_t	ready[] = {backlogs[i / 27 % 3], backlogs[i / 81 % 3], backlogs[i / 243]};
+
+		check_deal(leased, ready, 1 + i % LIMITED_BATCH_MAX);
+	}
+}
+
+/* A key whose messages cannot be in this batch gets no share, which would leave the batch short. */
+static void
+test_fair_batch_stays_full(void)
+{
+	for (int conflicts = 0; conflicts < 2; conflicts++)
+	{
+		QcRelease	release = {.reason = conflicts ? QC_RELEASE_WAITS : QC_RELEASE_ABORT, .messages = 10, .batch = !conflicts};
+		LimitedLease lease;
+
+		begin_fair(3, 10);
+		release.lease = limited_pop(&m, 2, 10).id;
+		limited_log(&m, QC_EFFECT_RELEASE, &release);
+		limited_group(&m)->prefers_new_ms = conflicts ? 1000 : 0;
+		lease = limited_pop(&m, LIMITED_ANY, 12);
+		CHECK_U64(share_of(&lease, 1), 6);
+		CHECK_U64(share_of(&lease, 3), 6);
+
+		/* Its turn comes next. */
+		limited_group(&m)->prefers_new_ms = 0;
+		lease = limited_pop(&m, LIMITED_ANY, 4);
+		CHECK_U64(share_of(&lease, 2), conflicts ? 4 : 1);
+		machine_end(&m);
+	}
+}
+
 int
 main(void)
 {
@@ -182,5 +290,7 @@ main(void)
 	UNIT_RUN(test_wait_after_a_start);
 	UNIT_RUN(test_throttled_keys_have_a_share);
 	UNIT_RUN(test_fairness);
+	UNIT_RUN(test_fair_shares);
+	UNIT_RUN(test_fair_batch_stays_full);
 	return unit_end();
 }

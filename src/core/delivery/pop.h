@@ -62,6 +62,13 @@ typedef struct QcPopRequest
 	uint32_t	per_partition;	/* messages of one partition at most; 0 = no limit */
 	bool		in_order;		/* even in a partition without order, nothing overtakes */
 	bool		look;			/* nothing will be taken: the order of the ready list stays */
+	bool		only_new;		/* while other messages go first, take no retry after a conflict */
+
+	/*
+	 * If a slice or max_bytes has cut `batch`: all messages that the pop still wants.
+	 * fair_partitions deals these, so that a cut does not change the shares.
+	 */
+	uint32_t	whole_batch;
 
 	/*
 	 * If qc_pop_is_limited: the monotonic time for which the partitions' tokens are counted. With

@@ -59,6 +59,8 @@ typedef struct Pop
 
 	/* Progress. */
 	bool		may_wait;		/* join the waiters if nothing is found */
+	bool		may_defer;		/* other queues may go before retries that only conflict again */
+	bool		has_deferred;	/* they have, so the pop is not listed as a waiter there */
 	uint32		roused_at;		/* 1 + the messages that it had found when it last roused sleepers,
 								 * or 0 */
 	uint64		absent_in;		/* 1 + the checkpoint in which no sleeper had the name, or 0 */

@@ -184,12 +184,12 @@ pop_shuffle(PopCall *call)
  * listed with each empty queue, so a message that arrives there later in the round wakes it.
  */
 static bool
-pop_round(PopCall *call)
+pop_try_each(PopCall *call, bool may_defer)
 {
 	Pop		   *pop = &call->pop;
 
-	if (call->fair)
-		pop_shuffle(call);
+	pop->may_defer = may_defer;
+	pop->has_deferred = false;
 	for (uint32 i = 0; i < call->norder; i++)
 	{
 		const QlogSource *source = &call->sources[call->order[i]];
@@ -203,6 +203,17 @@ pop_round(PopCall *call)
 			return true;
 	}
 	return false;
+}
+
+/* Try the queues. Retries that only conflict again come after the messages of all queues (core/delivery/conflict.h). */
+static bool
+pop_round(PopCall *call)
+{
+	if (call->fair)
+		pop_shuffle(call);
+	if (pop_try_each(call, call->norder > 1))
+		return true;
+	return call->pop.has_deferred && pop_try_each(call, false);
 }
 
 /*
