@@ -5,6 +5,7 @@
 #include "pg/pgmq/send.h"
 
 #include "access/xact.h"
+#include "catalog/namespace.h"
 #include "catalog/pg_type.h"
 #include "catalog/pg_collation.h"
 #include "funcapi.h"
@@ -12,6 +13,7 @@
 #include "parser/parse_func.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
+#include "utils/guc.h"
 #include "utils/jsonb.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
@@ -25,6 +27,7 @@
 #include "pg/message/numbers.h"
 #include "pg/pgmq/notify.h"
 #include "pg/shared/gate.h"
+#include "pg/table/table_restore.h"
 #include "pg/xact/arena.h"
 #include "pg/xact/keyed.h"
 
@@ -135,6 +138,7 @@ send_message(const PgmqQueue *queue, NullableDatum message, NullableDatum header
 		.binary = data == NULL, .history = history};
 	NullableDatum times[QLOG_TIME_COUNT] = {{TimestampTzGetDatum(qlog_timestamptz(due)), due == 0}, {0, true}, {0, true}};
 	bool		has_partition = extras != NULL && !extras[PGMQ_PARTITION].isnull;
+	QlogName	partition;
 	QlogTarget	target;
 	uint8		id[QC_ID_SIZE];
 
@@ -146,8 +150,8 @@ send_message(const PgmqQueue *queue, NullableDatum message, NullableDatum header
 	}
 	if (extras != NULL)
 		send_restore_payload(extras, &payload);
-	qlog_partition_for_push(&queue->queue, queue->name,
-							has_partition ? qlog_partition_name(extras[PGMQ_PARTITION].value) : send_partition(headers), &target);
+	partition = has_partition ? qlog_partition_name(extras[PGMQ_PARTITION].value) : send_partition(headers);
+	qlog_partition_for_push(&queue->queue, queue->name, partition, &target);
 	qlog_delay_target(&queue->queue, queue->name, times, &target);
 	if (extras != NULL && !extras[PGMQ_EXPIRES_AT].isnull)
 	{
@@ -165,6 +169,17 @@ send_message(const PgmqQueue *queue, NullableDatum message, NullableDatum header
 	{
 		target.dedup_us = 0;
 		qlog_push(&target, &payload, id);
+	}
+
+	/*
+	 * A table on the server queue_copy may bring this message again. Of the settings of a restore,
+	 * pgmq's trigger leaves this one.
+	 */
+	if (extras != NULL && !check_function_bodies)
+	{
+		QlogRestoredRow row = {.id = id, .payload = payload.data, .payload_len = payload.len, .partition = partition};
+
+		qlog_restored_note(get_relname_relid("_dumped_messages", get_namespace_oid("pgmq", true)), queue->name, &row);
 	}
 	if (vt != NULL)
 		*vt = target.side != 0 ? qlog_timestamptz(target.due) : GetCurrentTransactionStartTimestamp();

@@ -36,7 +36,7 @@
 #include "pg/shared/gate.h"
 #include "pg/sql/push.h"
 #include "pg/table/table.h"
-#include "pg/table/table_dump.h"
+#include "pg/table/table_restore.h"
 
 #include "core/format/number.h"
 
@@ -69,7 +69,9 @@ typedef struct CopyTable
 	Oid			types[QLOG_PUSH_ARGS];	/* InvalidOid if the table lacks the column */
 	int			columns[QLOG_PUSH_ARGS];	/* counted from 0 */
 	bool		restores;		/* are the rows those of a dump? */
-	char		announced[QLOG_NAME_MAX + 1];	/* the last queue announced to qlog_jobs */
+	char		restored[QLOG_NAME_MAX + 1];	/* the queue of the last such row */
+	bool		has_rival;		/* another table may bring the same messages to it */
+	bool		is_announced;	/* qlog_jobs knows that it is restored */
 	AttrNumber	id;				/* the column message_id, counted from 1, or 0 */
 	AttrNumber	bytes;			/* the column payload_bytes, counted from 1, or 0 */
 	int64		first_due;		/* for qlog_push_args */
@@ -184,18 +186,52 @@ copy_begin_modify(ModifyTableState *modify, ResultRelInfo *result, List *private
 	copy_begin_insert(modify, result);
 }
 
-/* Prepare a queue for a message of a dump. A table with the column "queue" restores one queue after the other. */
-static void
-copy_begin_restore(CopyTable *table, Relation relation, Datum queue, bool keeps_id)
+/* Describe the current row, whose payload has this type, for the comparison with the rows of other tables. */
+static QlogRestoredRow
+copy_describe_row(const CopyTable *table, Oid type, const QlogHistory *history)
 {
+	const NullableDatum *args = table->args;
+	Datum		value = args[QLOG_PUSH_PAYLOAD].value;
+	const struct varlena *payload = type == JSONBOID ? qlog_jsonb_text(value) : PG_DETOAST_DATUM_PACKED(value);
+	QlogRestoredRow row = {.payload = VARDATA_ANY(payload), .payload_len = VARSIZE_ANY_EXHDR(payload), .partition = {"", 0}};
+
+	row.id = history != NULL ? history->id : NULL;
+	row.has_dedup_id = !args[QLOG_PUSH_DEDUP_ID].isnull;
+	row.has_partition = OidIsValid(table->types[QLOG_PUSH_PARTITION]);
+	if (!args[QLOG_PUSH_PARTITION].isnull)
+		row.partition = qlog_partition_name(args[QLOG_PUSH_PARTITION].value);
+	return row;
+}
+
+/* Stage the current row of a dump, unless it is a duplicate. A table with the column "queue" restores one queue after the other. */
+static bool
+copy_restore_row(CopyTable *table, Oid relation, Oid type, const QlogHistory *history, uint8 *id)
+{
+	Datum		queue = table->args[QLOG_PUSH_QUEUE].value;
 	QlogName	name = qlog_queue_name(queue);
+	QlogRestoredRow row = {0};
 
 	qlog_restore_before_message(name);
-	if (strlen(table->announced) == name.len && memcmp(table->announced, name.text, name.len) == 0)
-		return;
-	qlog_table_restore_queue(RelationGetRelid(relation), name);
-	qlog_jobs_note_restore(queue, keeps_id);
-	snprintf(table->announced, sizeof(table->announced), "%.*s", QLOG_NAME(name));
+	if (strlen(table->restored) != name.len || memcmp(table->restored, name.text, name.len) != 0)
+	{
+		table->has_rival = qlog_restored_begin(relation, name);
+		table->is_announced = false;
+		snprintf(table->restored, sizeof(table->restored), "%.*s", QLOG_NAME(name));
+	}
+	if (table->has_rival)
+	{
+		row = copy_describe_row(table, type, history);
+		if (qlog_restored_skips(relation, name, &row))
+			return false;
+	}
+	if (!table->is_announced)
+		qlog_jobs_note_restore(queue, history != NULL);
+	table->is_announced = true;
+	if (!qlog_push_args(table->args, type, history, &table->first_due, id))
+		return false;
+	if (table->has_rival)
+		qlog_restored_note(relation, name, &row);
+	return true;
 }
 
 /* Read the id of a row, which dates its push. Only a restore keeps the number in it, since the queue has no others then. */
@@ -219,6 +255,7 @@ copy_push_row(EState *estate, ResultRelInfo *result, TupleTableSlot *slot, Tuple
 	bool		keeps_id;
 	bool		binary;
 	bool		staged;
+	Oid			type;
 
 	(void) plan_slot;
 	qlog_enter("a push");
@@ -242,9 +279,11 @@ copy_push_row(EState *estate, ResultRelInfo *result, TupleTableSlot *slot, Tuple
 	keeps_id = table->id != 0 && !slot->tts_isnull[table->id - 1];
 	if (keeps_id)
 		copy_history(table, slot->tts_values[table->id - 1], &history);
+	type = binary ? BYTEAOID : table->types[QLOG_PUSH_PAYLOAD];
 	if (table->restores)
-		copy_begin_restore(table, result->ri_RelationDesc, args[QLOG_PUSH_QUEUE].value, keeps_id);
-	staged = qlog_push_args(args, binary ? BYTEAOID : table->types[QLOG_PUSH_PAYLOAD], keeps_id ? &history : NULL, &table->first_due, id);
+		staged = copy_restore_row(table, RelationGetRelid(result->ri_RelationDesc), type, keeps_id ? &history : NULL, id);
+	else
+		staged = qlog_push_args(args, type, keeps_id ? &history : NULL, &table->first_due, id);
 	if (staged && keeps_id)
 		qlog_jobs_permit_import(qlog_queue_name(args[QLOG_PUSH_QUEUE].value), PointerGetDatum(id), table->restores);
 	MemoryContextSwitchTo(caller);

@@ -1,6 +1,6 @@
 /*
  * table_dump.c
- *		Dumping and restoring a queue that several tables name (table_dump.h).
+ *		Dumping a queue that several tables name (table_dump.h).
  *
  * pg_dump reads all foreign tables in one transaction, because it refuses --jobs with them.
  */
@@ -58,6 +58,8 @@ typedef struct DumpTable
 	uint32		fields;			/* the parts of WHOLE_MESSAGE that it keeps */
 	bool		is_loadable;	/* a restore can push its rows */
 	bool		shows_any;		/* its types fit every message */
+	bool		may_alter;		/* a restore may bring other values than the message had */
+	bool		is_of_pgmq;
 } DumpTable;
 
 /* The first table that has brought messages of a queue. */
@@ -106,41 +108,19 @@ dump_note_copy(HTAB *copies, Oid table, QlogName queue)
 	bool		found;
 	FirstCopy  *first = hash_search(copies, pnstrdup(queue.text, queue.len), HASH_ENTER, &found);
 
-	/* A session that restores again has dropped the tables of its last restore. */
-	if (found && get_rel_name(first->table) != NULL)
+	if (found)
 		return first->table;
 	first->table = table;
 	return InvalidOid;
 }
 
-static void
-dump_warn_of_copies(QlogName queue, const char *first, Oid second)
+void
+qlog_table_warn_of_copies(QlogName queue, Oid first, Oid second)
 {
 	ereport(WARNING,
 			(errmsg("the dump has the messages of queue \"%.*s\" more than once", QLOG_NAME(queue)),
-			 errdetail("The tables %s and %s each bring a copy, and a restore pushes both.", first, qlog_table_name(second)),
+			 errdetail("The tables %s and %s each bring a copy, and a restore may push both.", qlog_table_name(first), qlog_table_name(second)),
 			 errhint("Leave out the rows of one table, with pg_dump --exclude-table-data or pg_restore --use-list.")));
-}
-
-void
-qlog_table_restore_queue(Oid table, QlogName queue)
-{
-	static HTAB *copies = NULL;
-	static Oid	warned = InvalidOid;
-	static char warned_queue[QLOG_NAME_MAX + 1];
-	const char *name = pnstrdup(queue.text, queue.len);
-	Oid			first;
-
-	if (copies == NULL)
-		copies = dump_make_copies(TopMemoryContext);
-	first = dump_note_copy(copies, table, queue);
-
-	/* A dump with --inserts has a statement for each row, so one table comes here many times. */
-	if (!OidIsValid(first) || first == table || (warned == table && strcmp(warned_queue, name) == 0))
-		return;
-	dump_warn_of_copies(queue, qlog_table_name(first), table);
-	warned = table;
-	strlcpy(warned_queue, name, sizeof(warned_queue));
 }
 
 /* ---- the tables of a dump ---- */
@@ -157,6 +137,17 @@ dump_describe_column(DumpTable *table, Form_pg_attribute column)
 	/* jsonb refuses some JSON, such as the escape of a zero byte. */
 	if (type == JSONBOID || (field == QLOG_TABLE_PAYLOAD && type == BYTEAOID))
 		table->shows_any = false;
+
+	/*
+	 * jsonb respells a value, and a domain or a modifier may round it. pg_dump leaves out a
+	 * generated column.
+	 */
+	if (type == JSONBOID || type != column->atttypid || column->atttypmod >= 0 || column->attgenerated)
+		table->may_alter = true;
+
+	/* A delay counts from the restore. */
+	if (field == QLOG_TABLE_DELAY)
+		table->may_alter = true;
 }
 
 /* Describe a table without locking it, so that a dump waits for no table that it leaves out. */
@@ -173,6 +164,7 @@ dump_describe(Oid oid, List *options)
 		return table;
 	relation = (Form_pg_class) GETSTRUCT(row);
 	table->owner = relation->relowner;
+	table->may_alter = relation->relhastriggers;
 	for (AttrNumber number = 1; number <= relation->relnatts; number++)
 	{
 		HeapTuple	column = SearchSysCacheAttNum(oid, number);
@@ -188,6 +180,18 @@ dump_describe(Oid oid, List *options)
 	return table;
 }
 
+static bool
+dump_is_exact(const DumpTable *table)
+{
+	return table->fields == WHOLE_MESSAGE && table->shows_any && !table->may_alter;
+}
+
+bool
+qlog_table_is_exact(Oid table)
+{
+	return table == qlog_table_of_pgmq() || dump_is_exact(dump_describe(table, NIL));
+}
+
 /* pg_dump leaves out temporary tables and those of extensions. */
 static bool
 dump_may_include(Oid table)
@@ -195,16 +199,16 @@ dump_may_include(Oid table)
 	return !isAnyTempNamespace(get_rel_namespace(table)) && !OidIsValid(getExtensionOfObject(RelationRelationId, table));
 }
 
-/* List the loadable tables of a server that the dump's snapshot has. */
-static void
-dump_begin(Oid server)
+/* List the loadable tables of a server that the active snapshot has. */
+static List *
+dump_list_tables(Oid server, MemoryContext memory)
 {
-	MemoryContext caller = MemoryContextSwitchTo(TopTransactionContext);
+	MemoryContext caller = MemoryContextSwitchTo(memory);
 	Relation	catalog = table_open(ForeignTableRelationId, AccessShareLock);
 	SysScanDesc scan = systable_beginscan(catalog, InvalidOid, false, GetActiveSnapshot(), 0, NULL);
 	HeapTuple	row;
+	List	   *tables = NIL;
 
-	dump.tables = NIL;
 	while ((row = systable_getnext(scan)) != NULL)
 	{
 		Form_pg_foreign_table foreign = (Form_pg_foreign_table) GETSTRUCT(row);
@@ -216,13 +220,54 @@ dump_begin(Oid server)
 			continue;
 		table = dump_describe(foreign->ftrelid, null ? NIL : untransformRelOptions(options));
 		if (table->is_loadable && dump_may_include(table->oid))
-			dump.tables = lappend(dump.tables, table);
+			tables = lappend(tables, table);
 	}
 	systable_endscan(scan);
 	table_close(catalog, AccessShareLock);
+	MemoryContextSwitchTo(caller);
+	return tables;
+}
+
+List *
+qlog_table_list_loadable(MemoryContext memory)
+{
+	return dump_list_tables(get_foreign_server_oid("queue_copy", true), memory);
+}
+
+static void
+dump_begin(Oid server)
+{
+	dump.tables = dump_list_tables(server, TopTransactionContext);
 	dump.copies = dump_make_copies(TopTransactionContext);
 	dump.transaction = QLOG_MY_LXID;
-	MemoryContextSwitchTo(caller);
+}
+
+static bool
+dump_names_queue(const DumpTable *table, const char *queue)
+{
+	return table->queue == NULL || strcmp(table->queue, queue) == 0;
+}
+
+bool
+qlog_table_has_rival(const List *tables, Oid table, const char *queue)
+{
+	for (int i = 0; i < list_length(tables); i++)
+	{
+		const DumpTable *other = list_nth(tables, i);
+
+		if (other->oid != table && dump_names_queue(other, queue))
+			return true;
+	}
+	return false;
+}
+
+Oid
+qlog_table_of_pgmq(void)
+{
+	Oid			oid = get_relname_relid("_dumped_messages", get_namespace_oid("pgmq", true));
+
+	/* Without the extension, any role could have made that schema. */
+	return OidIsValid(getExtensionOfObject(RelationRelationId, oid)) ? oid : InvalidOid;
 }
 
 /* The extension pgmq dumps the messages of its queues through a table of its own. Returns NULL for other queues. */
@@ -230,17 +275,12 @@ static DumpTable *
 dump_table_of_pgmq(const QlogListed *queue)
 {
 	DumpTable  *table;
-	Oid			oid;
+	Oid			oid = qlog_has_pgmq_table(&queue->queue, queue->name) ? qlog_table_of_pgmq() : InvalidOid;
 
-	if (!qlog_has_pgmq_table(&queue->queue, queue->name))
-		return NULL;
-	oid = get_relname_relid("_dumped_messages", get_namespace_oid("pgmq", true));
-
-	/* Without the extension, any role could have made that schema. */
-	if (!OidIsValid(getExtensionOfObject(RelationRelationId, oid)))
+	if (!OidIsValid(oid))
 		return NULL;
 	table = palloc(sizeof(DumpTable));
-	*table = (DumpTable) {.oid = oid, .owner = queue->queue.owner, .fields = WHOLE_MESSAGE, .is_loadable = true, .shows_any = true};
+	*table = (DumpTable) {.oid = oid, .owner = queue->queue.owner, .fields = WHOLE_MESSAGE, .is_loadable = true, .shows_any = true, .is_of_pgmq = true};
 	return table;
 }
 
@@ -256,7 +296,7 @@ dump_tables_of(const QlogListed *queue)
 	{
 		DumpTable  *table = list_nth(dump.tables, i);
 
-		if (table->queue == NULL || strcmp(table->queue, name) == 0)
+		if (dump_names_queue(table, name))
 			tables = lappend(tables, table);
 	}
 	return tables;
@@ -287,9 +327,9 @@ dump_is_better(const DumpTable *a, const DumpTable *b, const QlogQueue *queue)
 	return a->oid < b->oid;
 }
 
-/* Return why a table leaves the queue to another one, or NULL if it does not. */
-static const char *
-dump_why_left_out(const DumpTable *table, const DumpTable *other, const QlogQueue *queue)
+/* Is it a stranger's table, which must do no harm to a reader's other one? */
+static bool
+dump_gives_way(const DumpTable *table, const DumpTable *other, const QlogQueue *queue)
 {
 	/*
 	 * A role for migrations may own the table for dumps, beside an application's smaller one for
@@ -297,10 +337,26 @@ dump_why_left_out(const DumpTable *table, const DumpTable *other, const QlogQueu
 	 */
 	bool		keeps_more = table->shows_any && table->fields != other->fields && (other->fields & ~table->fields) == 0;
 
+	return dump_standing(table, queue) == STANDING_STRANGER && dump_standing(other, queue) != STANDING_STRANGER && !keeps_more;
+}
+
+/* Return why a table leaves the queue to another one, or NULL if it does not. The dump may lack that other table. */
+static const char *
+dump_why_left_out(const DumpTable *table, const DumpTable *other, const QlogQueue *queue)
+{
 	if (!table->is_loadable)
 		return "A restore could not push its rows, because of its columns.";
-	if (dump_standing(table, queue) == STANDING_STRANGER && dump_standing(other, queue) != STANDING_STRANGER && !keeps_more)
-		return "Its owner lacks the privilege pop on the queue.";
+	if (!dump_gives_way(table, other, queue))
+		return NULL;
+
+	/*
+	 * If these rows came first, pgmq would find its numbers given out, and would restore none of
+	 * its queues.
+	 */
+	if (other->is_of_pgmq)
+		return "The queue belongs to pgmq, and the table's owner lacks the privilege pop on it.";
+	if (table->fields != WHOLE_MESSAGE && other->fields == WHOLE_MESSAGE)
+		return "It lacks columns, and its owner lacks the privilege pop on the queue.";
 	return NULL;
 }
 
@@ -314,6 +370,8 @@ dump_may_displace(const DumpTable *table, const DumpTable *other, const QlogQueu
 	/* With the same columns, jsonb still rewrites a payload, and leaves out some messages. */
 	bool		keeps_less = (other->fields & ~table->fields) != 0 || (other->shows_any && !table->shows_any);
 
+	if (table->may_alter && dump_gives_way(table, other, queue))
+		keeps_less = true;
 	if ((table->fields & other->fields & FIELD(DEDUP_ID)) == 0 || !keeps_less)
 		return false;
 
@@ -353,7 +411,8 @@ qlog_table_dump_queue(Oid table, const QlogListed *queue)
 					 errhint("Make sure that the dump includes table %s, which has them.", qlog_table_name(other->oid))));
 			return (QlogDumpPart) {.is_left_out = true};
 		}
-		if (dump_why_left_out(other, own, &queue->queue) == NULL && dump_is_better(other, own, &queue->queue))
+		if (dump_gives_way(own, other, &queue->queue) ||
+			(!dump_gives_way(other, own, &queue->queue) && dump_is_better(other, own, &queue->queue)))
 			part.is_spare = true;
 		if (dump_may_displace(own, other, &queue->queue))
 			fuller = other;
@@ -368,8 +427,58 @@ qlog_table_dump_queue(Oid table, const QlogListed *queue)
 
 	first = of_pgmq != NULL ? of_pgmq->oid : dump_note_copy(dump.copies, table, queue->name);
 	if (OidIsValid(first))
-		dump_warn_of_copies(queue->name, qlog_table_name(first), table);
+		qlog_table_warn_of_copies(queue->name, first, table);
 	return part;
+}
+
+/* ---- before a dump ---- */
+
+/* Return the one of a queue's tables that a dump should include. */
+static const DumpTable *
+dump_recommend(const List *tables, const QlogQueue *queue)
+{
+	const DumpTable *best = linitial(tables);
+
+	for (int i = 1; i < list_length(tables) && !best->is_of_pgmq; i++)
+	{
+		const DumpTable *table = list_nth(tables, i);
+
+		/* A table that would be dumped without the messages is of no use. */
+		if (dump_why_left_out(table, best, queue) != NULL)
+			continue;
+		if (dump_why_left_out(best, table, queue) != NULL ||
+			(dump_is_exact(table) != dump_is_exact(best) ? dump_is_exact(table) : dump_is_better(table, best, queue)))
+			best = table;
+	}
+	return best;
+}
+
+const char *
+qlog_table_describe_rivals(void)
+{
+	uint32		n = 0;
+	const uint64 *ids;
+	StringInfoData out;
+
+	dump_begin(get_foreign_server_oid("queue_copy", true));
+	if (dump.tables == NIL)
+		return NULL;
+	ids = qlog_list_queues(MyDatabaseId, InvalidOid, &n);
+	initStringInfo(&out);
+	for (uint32 i = 0; i < n; i++)
+	{
+		QlogListed	queue;
+		List	   *tables = qlog_list_get(ids[i], &queue) ? dump_tables_of(&queue) : NIL;
+
+		CHECK_FOR_INTERRUPTS();
+		if (list_length(tables) < 2)
+			continue;
+		appendStringInfo(&out, "%sQueue \"%.*s\" has the tables", out.len > 0 ? " " : "", QLOG_NAME(queue.name));
+		for (int k = 0; k < list_length(tables); k++)
+			appendStringInfo(&out, "%s %s", k > 0 ? "," : "", qlog_table_name(((DumpTable *) list_nth(tables, k))->oid));
+		appendStringInfo(&out, "; dump only %s.", qlog_table_name(dump_recommend(tables, &queue.queue)->oid));
+	}
+	return out.len > 0 ? out.data : NULL;
 }
 
 /* ---- after a restore ---- */

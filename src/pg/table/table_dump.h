@@ -1,11 +1,11 @@
 /*
  * table_dump.h
- *		Dumping and restoring a queue that several tables on the server queue_copy name.
+ *		Dumping a queue that several tables on the server queue_copy name.
  *
  * Any role can create such a table, and pg_dump reads it with the rights of the dumping role. Each
  * table brings its own copy of the messages. The server cannot tell which tables a dump is going to
  * include, so it does not choose one of them. It warns when it meets the second copy, and keeps
- * further tables from harming the queue's best one.
+ * further tables from harming the queue's best one. A restore skips the copies that it recognizes (table_restore.h).
  */
 #ifndef QLOG_TABLE_TABLE_DUMP_H
 #define QLOG_TABLE_TABLE_DUMP_H
@@ -26,8 +26,23 @@ extern bool qlog_table_dump_is_running(void);
 /* Call this when a dump of the table meets the first message of a queue. It gives the warnings. */
 extern QlogDumpPart qlog_table_dump_queue(Oid table, const QlogListed *queue);
 
-/* Call this when a restore of the table meets the first message of a queue. It warns of a second copy. */
-extern void qlog_table_restore_queue(Oid table, QlogName queue);
+/* Warn that a second table brings the messages of a queue. */
+extern void qlog_table_warn_of_copies(QlogName queue, Oid first, Oid second);
+
+/* Does a restore through this table keep every message as it was? */
+extern bool qlog_table_is_exact(Oid table);
+
+/* Return the table through which the extension pgmq dumps its messages, or InvalidOid. */
+extern Oid	qlog_table_of_pgmq(void);
+
+/* List the tables that a dump may include, and whose rows a restore can push. */
+extern List *qlog_table_list_loadable(MemoryContext memory);
+
+/* Has such a list another table for the queue? */
+extern bool qlog_table_has_rival(const List *tables, Oid table, const char *queue);
+
+/* Name each queue that has several tables, with these and the one to dump. Returns NULL if there is none. */
+extern const char *qlog_table_describe_rivals(void);
 
 /*
  * Warn of each queue that has had messages, and that several tables could have filled. pg_dump and pg_restore show

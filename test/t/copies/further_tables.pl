@@ -6,6 +6,7 @@ use warnings;
 use IPC::Run;
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogWire;
 use Test::More;
 
 my $node = QlogNode->started('main', conf => ['fsync = off']);
@@ -62,6 +63,10 @@ add_table('m_charges', 'billing', 'charges', $whole);
 my $once = '"\u0000" 1* 2delayed \x00';
 my $twice = 'the dump has the messages of queue "charges" more than once';
 
+sub skipped { my ($table) = @_; return "rows of table public.$table are skipped, because $twice" }
+
+
+
 subtest 'the tables of a role that may not read the queue' => sub {
 	add_table('a_all', 'web', undef, 'queue text, payload json');
 	add_table('a_load', 'web', 'charges', 'payload text, dedup_id text');
@@ -70,9 +75,10 @@ subtest 'the tables of a role that may not read the queue' => sub {
 	my ($dumped, $restored, $queues) = dump_and_restore();
 
 	is_deeply($queues, { charges => $once, lone => 1 }, 'bring only the queue that has no other table');
-	is_deeply($dumped, [ map { qq{table public.$_ is dumped without the messages of queue "charges"} } qw(a_all a_load a_unfit z_whole) ],
+	is_deeply($dumped, [ (map { qq{table public.$_ is dumped without the messages of queue "charges"} } qw(a_all a_load a_unfit)), $twice ],
 		'the dump names each');
-	is_deeply($restored, [], 'the restore has no warning');
+	is_deeply($restored, [ skipped('z_whole') ], 'the restore skips the one with all columns');
+	is((dump_and_restore('--exclude-table-data=m_charges'))[2]{charges}, $once, 'which serves alone too');
 	is($node->sql('set row_security = off; select count(*) from z_whole'), 4, 'a query still reads such a table');
 	$node->sql('drop foreign table a_all, a_load, a_unfit, z_whole');
 };
@@ -99,9 +105,57 @@ subtest 'a table with all columns, but of type jsonb' => sub {
 	$node->sql('drop foreign table a_jsonb');
 };
 
+subtest "a stranger's table with all columns that comes first" => sub {
+	add_table('a_whole', 'web', 'charges', $whole);
+	is((dump_and_restore())[2]{charges}, $once, 'brings each message once');
+	foreach my $columns ($whole =~ s/json/jsonb/gr, $whole =~ s/headers json/headers json generated always as (null) stored/r)
+	{
+		$node->sql('drop foreign table a_whole');
+		add_table('a_whole', 'web', 'charges', $columns);
+		like((dump_and_restore())[2]{charges}, qr/^"\\u0000".* 1\*? 1\* /, 'and takes the place of none if it alters them');
+	}
+	$node->sql('drop foreign table a_whole');
+};
+
+subtest 'a table for loads behind the table for dumps' => sub {
+	add_table('z_load', 'billing', 'charges', 'partition text, dedup_id text, payload text');
+	is_deeply([ (dump_and_restore())[ 1, 2 ] ], [ [ skipped('z_load') ], { charges => $once } ], 'is skipped');
+	$node->sql('drop foreign table z_load');
+};
+
+subtest 'a session skips only what its restore has brought' => sub {
+	my $begins = q{select set_config('search_path', '', false); set check_function_bodies = false};
+	my $first = q{insert into public.first (message_id, payload) select message_id, '1' from public.ids};
+	my $further = q{insert into public.further values ('1'), ('1')};
+	my @cases = (
+		[ 'the second copy', '1 1', $begins, $first, $further ],
+		[ 'no further message', '1 1 1 2', $begins, $first, "$further, ('1'), ('2')" ],
+		[ 'nothing after a rollback', '1 1', $begins, 'begin', $first, 'rollback', $further ],
+		[ 'nothing after a rollback to a savepoint', '1 1', $begins, 'begin; savepoint s', $first, 'rollback to s', $further, 'commit' ],
+		[ 'nothing after a failed copy', '1 1', $begins, ($first =~ s/'1'/'1'::json/r) . ' union all select null, null', $further ],
+		[ 'the second copy after another error', '1 1', $begins, $first, 'select 1 / 0', $further ],
+		[ 'nothing of another dump', '1 1 1 1', $begins, $first, $begins, $further ],
+		[ 'nothing after the restore', '1 1 1 1', $begins, $first, 'reset all', $further ],
+		[ 'nothing without a restore', '1 1 1 1', $first, $further ]);
+
+	add_table('first', 'billing', 'merged', $whole);
+	add_table('further', 'billing', 'merged', 'payload text');
+	$node->sql(q{create table ids as select message_id from m_charges limit 2});
+	foreach my $case (@cases)
+	{
+		my ($name, $wanted, @statements) = @$case;
+		my $session = QlogWire->to($node);
+
+		$session->query($_) foreach @statements;
+		is($node->sql(q{select string_agg(payload, ' ' order by payload) from further}), $wanted, $name);
+		$node->sql(q{select queue_drop('merged')});
+	}
+	$node->sql('drop foreign table first, further; drop table ids');
+};
+
 subtest 'two equal tables of the owner' => sub {
 	add_table('z_whole', 'billing', 'charges', $whole);
-	is_deeply([ (dump_and_restore('--inserts'))[ 0, 1 ] ], [ [$twice], [$twice] ], 'give one warning each time');
+	is_deeply([ dump_and_restore('--inserts') ], [ [$twice], [ skipped('z_whole') ], { charges => $once } ], 'give one copy, and one warning each time');
 	is_deeply([ dump_and_restore('--exclude-table-data=m_charges') ], [ [], [], { charges => $once } ], 'the second serves alone too');
 	$node->sql('drop foreign table z_whole');
 };
@@ -128,6 +182,8 @@ subtest 'a queue that pgmq dumps' => sub {
 	is((dump_and_restore())[2]{sent}, 1, "is not doubled by another role's table");
 	$node->sql('alter table z_sent owner to current_user');
 	is_deeply((dump_and_restore())[0], [ $twice =~ s/charges/sent/r ], "the owner's table gives a warning");
+	add_table('z_whole', 'current_user', 'sent', $whole);
+	is((dump_and_restore())[2]{sent}, 1, 'and the restore skips such tables');
 };
 $node->stop;
 
