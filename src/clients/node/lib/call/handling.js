@@ -15,7 +15,6 @@ const { Failures } = require('./failures');
 /** @typedef {{ call: Call | undefined }} Slot */
 
 const TURN_MS = 10; // Handlers that never wait must leave the event loop a turn this often.
-const CLEARING_MS = 5000; // After this wait, another worker may have taken the suspect.
 
 /**
  * A slot is free, or works off one lane after the other until the backlog has none left. It stays
@@ -65,6 +64,10 @@ class Slots {
     return this.#answerer.leases.size === 0;
   }
 
+  get isBusy() {
+    return this.#free.length < this.#all.length;
+  }
+
   /** @returns {import('../rules/pop_size').Load} */
   get load() {
     return {
@@ -104,25 +107,15 @@ class Slots {
 
   /**
    * Runs a suspect, a message that may have crashed its last worker, with no other job in this
-   * process, until it ends or commits a step. If jobs are running, it releases the whole pop
-   * instead, and waits up to CLEARING_MS for them to end. The caller pops nothing meanwhile.
+   * process, until it ends or commits a step. No slot may be busy, and the caller pops nothing.
    * @param {Lease} lease
    * @param {Message[]} messages
    * @param {Message} suspect
    */
   async isolate(lease, messages, suspect) {
     const answerer = this.#answerer;
-    const untilIdle = () => answerer.until(() => this.isIdle);
     answerer.leases.add(lease);
     this.giveBack(() => true);
-
-    // If the suspect waited here and a running job crashed the process, it would lose an attempt.
-    const othersAreRunning = this.#free.length < this.#all.length;
-    if (othersAreRunning) {
-      await answerer.release(lease, messages);
-      await endsWithin(untilIdle(), CLEARING_MS);
-      return;
-    }
     const others = messages.filter((message) => message !== suspect);
     await answerer.release(lease, others);
     await answerer.until(() => answerer.leases.size === 1); // Only the suspect's own is left.
@@ -133,6 +126,37 @@ class Slots {
     };
     this.accept(lease, [suspect]);
     await answerer.until(() => hasStepped || this.isIdle);
+  }
+
+  /**
+   * Like accept(), but releases the suspects with a delay, and all that must run after them.
+   * A suspect may not wait here: if a running job crashed the process, it would lose an attempt.
+   * @param {Lease} lease
+   * @param {Message[]} messages
+   * @param {Message[]} suspects
+   * @param {string} [delay]
+   */
+  async acceptWithout(lease, messages, suspects, delay) {
+    const passed = new Set(suspects);
+    const partitions = suspects.map(({ partition }) => partition);
+    const heldUp = new Set(partitions.filter((partition) => lease.policy.orders(partition)));
+    const others = messages.filter((message) => !passed.has(message));
+    const behind = others.filter(({ partition }) => heldUp.has(partition));
+    const free = others.filter(({ partition }) => !heldUp.has(partition));
+    this.#answerer.leases.add(lease);
+    await this.#answerer.release(lease, behind);
+    await this.#answerer.release(lease, suspects, delay);
+    if (free.length > 0) this.accept(lease, free);
+  }
+
+  /**
+   * Gives back what waits for a slot, and waits for so long, or until all is done.
+   * @param {number} longestMs
+   */
+  async clear(longestMs) {
+    this.giveBack(() => true);
+    const idle = this.#answerer.until(() => this.isIdle);
+    await endsWithin(idle, longestMs);
   }
 
   /**

@@ -59,6 +59,10 @@ class Policy {
   #ordersNamedPartitions = true;
   #knowsOptions = false;
 
+  // The time that the rate limits put between two deliveries.
+  #queueGapMs = 0;
+  #partitionGapMs = 0;
+
   /**
    * @param {string} name
    * @param {import('./settings').Handling} handling
@@ -104,7 +108,7 @@ class Policy {
    * Takes the queue's options, as texts from the server.
    * @param {Record<string, string>} row
    */
-  learn({ ordered, partition_concurrency, retry_limit, lease_ms, retry_delay_ms }) {
+  learn({ ordered, partition_concurrency, retry_limit, lease_ms, retry_delay_ms, ...gaps }) {
     this.#ordersDefaultPartition = ordered === 'true';
     // Any other value lets several messages of a partition run at once.
     this.#ordersNamedPartitions = partition_concurrency === '0';
@@ -112,7 +116,14 @@ class Policy {
     this.retryLimit = Number(retry_limit) < 0 ? Infinity : Number(retry_limit);
     this.leaseMs = Number(lease_ms);
     this.retryDelayMs = Number(retry_delay_ms);
+    this.#queueGapMs = Number(gaps.queue_gap_ms ?? 0);
+    this.#partitionGapMs = Number(gaps.partition_gap_ms ?? 0);
     this.#knowsOptions = true;
+  }
+
+  /** @param {string} partition */
+  gapMsOf(partition) {
+    return Math.max(this.#queueGapMs, partition ? this.#partitionGapMs : 0);
   }
 
   /**

@@ -8,7 +8,8 @@ const { SQLSTATE, blameExtension, isPermanent, sqlstate } = require('../rules/er
 const { Lease, Policy } = require('../rules/lease');
 const { HORIZON_MS, popGroups, popSize, roomFor } = require('../rules/pop_size');
 const { monotonicMs, sleep, startTimer, stopTimer } = require('../time/clock');
-const { findSuspect } = require('./suspects');
+const { Isolator } = require('./isolating');
+const { findSuspects } = require('./suspects');
 
 /** @typedef {import('../rules/lease').Message} Message */
 
@@ -28,10 +29,16 @@ const OPTIONS = `
          1000 * extract(epoch FROM coalesce($2::interval, (options->>'lease')::interval, '60 s'))
            AS lease_ms,
          1000 * extract(epoch FROM coalesce((options->>'retry_delay')::interval, $3::interval))
-           AS retry_delay_ms
+           AS retry_delay_ms,
+         1000 * extract(epoch FROM coalesce((options->>'rate_period')::interval, '1 s'))
+           / nullif((options->>'rate_limit')::bigint, 0) AS queue_gap_ms,
+         1000 * extract(epoch FROM coalesce((options->>'partition_rate_period')::interval, '1 s'))
+           / nullif((options->>'partition_rate_limit')::bigint, 0) AS partition_gap_ms
   FROM qlog.qlog_queues WHERE queue = ANY ($1)`;
 
 const NO_WAIT = '0';
+const SUSPECT_WAIT_MS = 200;
+const RECALL_MAX = 16; // Other messages of an unordered partition may come before its suspect.
 const WAIT_MAX_MS = 2000; // A longer one would look like silence.
 const TOO_MANY_WAITERS_PAUSE_MS = 1000;
 const POP_BYTES = 2 << 20;
@@ -69,8 +76,7 @@ class Popper {
    * @type {{ end(): void, awaited: Policy[] } | undefined}
    */
   #currentRest;
-  /** @type {Policy | undefined} Its last pop had a suspect, so it is asked first. */
-  #suspected;
+  #isolator;
 
   /**
    * @param {import('./run').Services} services
@@ -80,6 +86,7 @@ class Popper {
     this.services = services;
     this.slots = slots;
     this.statements = new OwnStatements(services, { isUrgent: false });
+    this.#isolator = new Isolator(services, slots, this.statements);
     this.#policyByName = new Map(
       services.settings.queues.map(({ name, handling }) => [name, new Policy(name, handling)]),
     );
@@ -168,6 +175,7 @@ class Popper {
     // While the run holds leases, their renewal needs this connection if the server fills up.
     const leaseMs = Math.min(...this.#policies.map((policy) => policy.leaseMs));
     let limitMs = this.slots.isIdle ? Infinity : leaseMs / 6;
+    if (this.#isolator.isActive) limitMs = Math.min(limitMs, SUSPECT_WAIT_MS);
 
     // The wait is cut to its minimum, HORIZON_MS, in two cases. If the run pops ahead of its free
     // slots, the pop's size comes from the recent rate of jobs, which is soon out of date. And on a
@@ -179,21 +187,22 @@ class Popper {
 
   /** Pops once from the most urgent queues that have messages, or else waits for some. */
   async popOrWait() {
-    const suspected = this.#suspected;
-    this.#suspected = undefined;
-    // The last pop brought a suspect: a message that may have crashed a worker, and must run alone.
-    // It may have been released until the other jobs ended, so its queue is asked first, for a
-    // single message. isFull() means that a queue has reached its own concurrency limit.
-    if (suspected && !isFull(suspected)) {
-      await this.#pop([suspected], NO_WAIT, 1);
+    // A suspect is a message that may have crashed a worker, and must run alone.
+    const suspect = this.#isolator.nextWanted();
+    if (suspect) {
+      const pop = () => this.#pop([suspect.policy], `${SUSPECT_WAIT_MS} ms`, suspect.partition);
+      await this.#isolator.recall(suspect, pop);
       return;
     }
 
     const full = this.#policies.filter(isFull);
     // With one group, one statement can both wait and pop.
     if (this.#groups.length === 1) {
-      if (full.length > 0) await this.rest(full);
-      else await this.#pop(this.#groups[0], this.#waitTime());
+      if (full.length > 0) {
+        await this.rest(full);
+      } else if (!(await this.#pop(this.#groups[0], this.#waitTime()))) {
+        this.#isolator.noteEmptyQueues();
+      }
       return;
     }
 
@@ -205,6 +214,8 @@ class Popper {
       const gotMessages = await this.#pop(group, NO_WAIT);
       if (gotMessages || this.services.stopping.aborted) return;
     }
+
+    this.#isolator.noteEmptyQueues();
 
     // A wait on the server would not end when a queue drops below its concurrency limit, so the
     // loop rests instead. If a queue has dropped below it during the pops, it is popped now.
@@ -226,18 +237,19 @@ class Popper {
    * none.
    * @param {Policy[]} policies
    * @param {string} wait
-   * @param {number} most
+   * @param {string | null} partition That of a suspect, which its release has put behind all others.
    */
-  async #pop(policies, wait, most = Infinity) {
+  async #pop(policies, wait, partition = null) {
     const { group, lease: leaseTime, fair, largeIntegers } = this.services.settings;
     const isBatch = policies[0].batch !== undefined;
-    const size = Math.min(popSize(policies, this.wanted()), most);
+    let size = popSize(policies, this.wanted());
+    if (partition !== null) size = policies[0].orders(partition) ? 1 : Math.min(size, RECALL_MAX);
     // All arguments go by position, so the server matches no names and reads no defaults. The NULLs
-    // are lease_id, partition, max_partitions, acked and messages.
+    // are lease_id, max_partitions, acked and messages.
     const [{ lease_id: id, messages: json }] = await this.statements.once(
-      `CALL qlog.queue_next(${queueList(policies)}, NULL, $1, $2, NULL, $3, $4, NULL, $5, $6, ` +
+      `CALL qlog.queue_next(${queueList(policies)}, NULL, $1, $2, $7, $3, $4, NULL, $5, $6, ` +
         'NULL, NULL)',
-      [size, group, wait, leaseTime, isBatch ? BATCH_BYTES : POP_BYTES, fair],
+      [size, group, wait, leaseTime, isBatch ? BATCH_BYTES : POP_BYTES, fair, partition],
     );
     this.poppedAt = monotonicMs();
     if (id === null) return false;
@@ -271,15 +283,15 @@ class Popper {
 
     // A suspect may have crashed its last worker, and must run alone. It is known by the last error
     // 'lease expired', which only the table qlog_messages shows.
-    const suspect = servers.features.hasMessagesTable
-      ? await findSuspect(this.statements, this.services, lease, messages)
-      : undefined;
+    const suspects = servers.features.hasMessagesTable
+      ? await findSuspects(this.statements, this.services, lease, messages)
+      : [];
     // Messages that wait long after poppedAt are given back. The queries above must not count.
     lease.poppedAt = monotonicMs();
-    if (suspect) {
-      this.#suspected = lease.policy;
-      await this.slots.isolate(lease, messages, suspect);
+    if (suspects.length > 0) {
+      await this.#isolator.handOver(lease, messages, suspects);
     } else {
+      this.#isolator.noteOtherWork();
       this.slots.accept(lease, messages);
     }
     if (!optionsFirst) await this.readOptionsIfDue();

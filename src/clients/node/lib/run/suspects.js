@@ -1,4 +1,4 @@
-// Finding a message that may have killed the process of its last worker.
+// Finding the messages that may have killed the process of their last worker.
 //
 // Such a suspect has had several attempts, and the last one ended with an expired lease.
 // A job that has committed a step since then is no suspect.
@@ -28,37 +28,40 @@ async function knowsProgress(statements, servers) {
 }
 
 /**
- * Returns the message of a pop that must run alone, if any. A message is suspected of crashing its
+ * Returns the messages of a pop that must each run alone. A message is suspected of crashing its
  * worker if its previous attempt has ended with an expired lease.
  * @param {import('../db/own_statements').OwnStatements} statements
  * @param {import('./run').Services} services
  * @param {import('../rules/lease').Lease} lease
  * @param {Message[]} messages
  */
-async function findSuspect(statements, { servers, settings }, { id, policy }, messages) {
+async function findSuspects(statements, { servers, settings }, { id, policy }, messages) {
   // A second attempt is spared unless it is the last, so that one crash does not slow a runner.
   const candidates = messages.filter(
     ({ attempt }) => attempt > 2 || (attempt === 2 && policy.isLast(attempt)),
   );
-  if (candidates.length === 0) return undefined;
+  if (candidates.length === 0) return [];
 
-  let suspect;
+  let suspects;
   try {
     const values = [policy.name, settings.group ?? '', idsOf(candidates)];
-    let [row] = await statements.once(`${EXPIRED} LIMIT 1`, values);
-    if (row && (await knowsProgress(statements, servers))) {
-      [row] = await statements.once(`${EXPIRED_AND_STUCK} LIMIT 1`, [...values, id]);
+    let rows = await statements.once(EXPIRED, values);
+    if (rows.length > 0 && (await knowsProgress(statements, servers))) {
+      rows = await statements.once(EXPIRED_AND_STUCK, [...values, id]);
     }
-    suspect = candidates.find((message) => message.message_id === row?.message_id);
+    const found = new Set(rows.map((row) => row.message_id));
+    suspects = candidates.filter((message) => found.has(message.message_id));
   } catch (error) {
     // If the connection has failed, it is safer to suspect a message than to trust it.
-    if (!isPermanent(error)) suspect = candidates[0];
+    suspects = isPermanent(error) ? [] : candidates;
   }
-  if (!suspect || !policy.orders(suspect.partition)) return suspect;
 
-  // It must not overtake an earlier message of its partition, so the first of these runs alone.
-  const { partition } = suspect;
-  return messages.find((message) => message.partition === partition);
+  // In an ordered partition no suspect may overtake, so the first message stands for them all.
+  const heads = new Map([...messages].reverse().map((message) => [message.partition, message]));
+  const firsts = suspects.map((suspect) =>
+    policy.orders(suspect.partition) ? (heads.get(suspect.partition) ?? suspect) : suspect,
+  );
+  return [...new Set(firsts)];
 }
 
-module.exports = { findSuspect };
+module.exports = { findSuspects };

@@ -25,7 +25,6 @@ from .mode import Mode
 
 Popped = dict[Lease, list[Row]]
 
-SUSPECT_PAUSE = 5  # After giving a suspect back, wait so many seconds for the running calls to end.
 GATHER = 0.005  # While all slots have work, answers wait so many seconds to share a statement.
 
 
@@ -120,7 +119,7 @@ class SharedBacklog:
     def await_room(self) -> Room | None:
         """Wait until a pop is due, and return how much it may take, or None at a stop.
 
-        After the pop, even a failed one, the caller must call add() or add_with_suspect(). Until
+        After the pop, even a failed one, the caller must call one of the add methods. Until
         then _is_popping keeps a stopping run from ending, as messages may still arrive.
         """
         with self._lock:
@@ -171,14 +170,16 @@ class SharedBacklog:
                 self._backlog.add(lease, lanes[lease], self._idle.count())
             self._wake_slot()
 
-    def add_with_suspect(self, popped: Popped, suspect: Lane) -> None:
-        """Like add(), for a pop that has brought a message which may have killed its last process.
+    def add_only_suspect(self, popped: Popped, suspect: Lane) -> bool:
+        """Like add(), but run only one message, and alone. Do nothing and return False if busy.
 
         `suspect` is a lane with only that message. All other waiting messages are given back, so
         that they lose no attempt if the suspect kills this process too.
         """
         suspect_row = suspect.waiting[0][0]
         with self._lock:
+            if self._calls:
+                return False
             self._is_popping = False
             self._backlog.give_back_ready(self._idle.count())
             for lease, rows in popped.items():
@@ -187,17 +188,39 @@ class SharedBacklog:
                 others = [row for row in rows if row is not suspect_row]
                 if others:
                     self._backlog.give_back_rows(lease, others)
-            if self._calls:
-                # The suspect cannot run alone now. Nor may it wait here: if it is innocent and a
-                # running job crashes the process, it would lose another attempt.
-                self._backlog.give_back(suspect)
+            self._suspect = suspect
+            self._pops_paused_until = math.inf  # Pop nothing until it is answered.
+            self._admit_suspect()
+            return True
 
-                # Pause the pops, so that the running calls can end before the suspect returns.
-                self._pops_paused_until = monotonic() + SUSPECT_PAUSE
-            else:
-                self._suspect = suspect
-                self._pops_paused_until = math.inf  # Pop nothing until it is answered.
-                self._admit_suspect()
+    def add_without_suspects(self, popped: Popped, suspects: Popped, delay: str | None) -> None:
+        """Like add(), but release the suspects with a delay, and all that must run after them.
+
+        A suspect may not wait here: if a running job crashed the process, it would lose an attempt.
+        """
+        with self._lock:
+            self._is_popping = False
+            for lease, rows in popped.items():
+                passed = suspects.get(lease, [])
+                behind, free = lease.policy.split_by_order(rows, passed)
+                is_batch = bool(self._settings.handlers[lease.queue].batch)
+                lanes = lanes_of(lease, free, is_batch) if free else []
+                releases = [(behind, RELEASE), (passed, Answer("release", delay))]
+                self._backlog.add(lease, lanes, self._idle.count(), releases)
+            self._wake_slot()
+
+    def clear(self, seconds: float) -> None:
+        """Give back what waits for a slot, and pause the pops for so long, or until all is done."""
+        with self._lock:
+            self._backlog.give_back_ready(self._idle.count())
+            self._pops_paused_until = monotonic() + seconds
+
+    def await_answered(self, timeout: float) -> None:
+        """Wait until the server has all answers."""
+        with self._lock:
+            self._room_grew.wait_for(
+                lambda: self.is_stopping or self._count_unanswered() <= 0, timeout
+            )
 
     def _admit_suspect(self) -> None:
         """Let the suspect start once the server has all other answers, or go back at a stop."""
@@ -351,6 +374,11 @@ class SharedBacklog:
         """Return the running calls, the oldest first."""
         with self._lock:
             return list(self._calls.values())
+
+    def has_lanes(self) -> bool:
+        """Does a call run, or wait for a slot?"""
+        with self._lock:
+            return bool(self._calls or self._backlog.ready)
 
     def has_calls(self) -> bool:
         return bool(self._calls)

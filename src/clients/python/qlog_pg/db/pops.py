@@ -56,13 +56,16 @@ class Pop(NamedTuple):
     max_bytes: int
     per_partition: int | None
     expects_few: bool  # This only chooses the cheaper statement. Either one can bring any number.
+    partition: str | None = None
+    wait: str | None = None
 
     def sql(self) -> str:
         # All arguments go by position, so the server matches no names and reads no defaults. Those
-        # that we do not use are partition, wait, auto_ack, max_partitions and fair.
+        # that we do not use are auto_ack, max_partitions and fair.
         arguments = (
             f"ARRAY[{', '.join(map(literal, self.queues))}], {self.batch}, {literal(self.group)}, "
-            f"NULL, NULL, {literal(self.lease)}, false, NULL, {self.max_bytes}, false"
+            f"{literal(self.partition)}, {literal(self.wait)}, {literal(self.lease)}, "
+            f"false, NULL, {self.max_bytes}, false"
         )
         if self.per_partition is not None:
             arguments += f", {self.per_partition}"

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import deque
 from operator import itemgetter
-from typing import Callable, Mapping
+from typing import Callable, Iterable, Mapping
 
 from .answers import (
     ACK,
@@ -132,8 +132,18 @@ class Backlog:
         self.leases.add(lease)
         self._count_waiting(lease, lease.held)
 
-    def add(self, lease: Lease, lanes: list[Lane], idle: int) -> None:
+    def add(
+        self,
+        lease: Lease,
+        lanes: list[Lane],
+        idle: int,
+        releases: Iterable[tuple[list[Row], Answer]] = (),
+    ) -> None:
+        """Take a new lease. `releases` has those of its messages that are in no lane."""
         self.hold(lease)
+        for rows, release in releases:
+            if rows:
+                self.give_back_rows(lease, rows, release)
         self.ready.extend(lanes)
         if self._spare_last_attempt(lease, idle):
             # That message would come again at once, so pop only for free slots now.
@@ -269,13 +279,13 @@ class Backlog:
         self.give_back_rows(lane.lease, [row for rows in lane.waiting for row in rows])
         lane.waiting = []
 
-    def give_back_rows(self, lease: Lease, rows: list[Row]) -> None:
+    def give_back_rows(self, lease: Lease, rows: list[Row], release: Answer = RELEASE) -> None:
         """Release waiting messages that are in no lane."""
         # Failed parts of the batch come earlier in the order, so they go back first.
         if lease.put_off:
             self._release_put_off(lease)
         self._count_waiting(lease, -len(rows))
-        self._outbox.add(lease, rows, RELEASE, rows[0][ATTEMPT])
+        self._outbox.add(lease, rows, release, rows[0][ATTEMPT])
 
     def give_back_ready(self, idle: int) -> None:
         """Release all lanes that wait for a slot."""

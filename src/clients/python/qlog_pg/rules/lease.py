@@ -6,6 +6,8 @@ import math
 from operator import itemgetter
 from typing import Any, NamedTuple
 
+from ..time.durations import parse
+
 # A message is a list with these positions, as the server's JSON is decoded fastest that way.
 # The payload and the headers are still text, and the bytes are hex digits.
 Row = list[Any]
@@ -16,6 +18,11 @@ def ids_of(rows: list[Row]) -> list[str]:
     return [row[ID] for row in rows]
 
 
+def _gap(options: dict[str, Any], rate: str) -> float:
+    limit: int = options.get(f"{rate}_limit", 0)
+    return (parse(options.get(f"{rate}_period", "1 s")) or 0) / limit if limit else 0
+
+
 class Policy(NamedTuple):
     """The options of a queue that matter to a runner. The defaults are safe if they are unknown."""
 
@@ -24,6 +31,10 @@ class Policy(NamedTuple):
     retry_limit: int = 0  # -1 for no limit
     numbered: bool = False
     is_known: bool = False
+
+    # The seconds that the rate limits put between two deliveries.
+    queue_gap: float = 0
+    partition_gap: float = 0
 
     @staticmethod
     def of_options(options: dict[str, Any]) -> Policy:
@@ -38,6 +49,8 @@ class Policy(NamedTuple):
             numbered=bool(options.get("numbered")),
             # A plain Policy() stands for options that could not be read.
             is_known=True,
+            queue_gap=_gap(options, "rate"),
+            partition_gap=_gap(options, "partition_rate"),
         )
 
     def is_last(self, attempt: int) -> bool:
@@ -47,6 +60,19 @@ class Policy(NamedTuple):
     def orders(self, partition: str) -> bool:
         """Must the messages of this partition run one after the other?"""
         return self.orders_named if partition else self.orders_default
+
+    def gap_of(self, partition: str) -> float:
+        return max(self.queue_gap, self.partition_gap if partition else 0)
+
+    def split_by_order(self, rows: list[Row], firsts: list[Row]) -> tuple[list[Row], list[Row]]:
+        """Return the other rows that must wait for one of `firsts`, and those that need not."""
+        ids = set(ids_of(firsts))
+        held_up = {row[PARTITION] for row in firsts if self.orders(row[PARTITION])}
+        others = [row for row in rows if row[ID] not in ids]
+        return (
+            [row for row in others if row[PARTITION] in held_up],
+            [row for row in others if row[PARTITION] not in held_up],
+        )
 
     def may_kill_unstarted(self) -> bool:
         """When a lease of a numbered queue ends, even messages that never started may die."""

@@ -18,13 +18,17 @@ from ..db.waiting import retry_pauses
 from ..rules.errors import is_permanent, sqlstate
 from ..rules.lease import ATTEMPT, PARTITION, Lease, Policy, Row
 from ..rules.pop_size import PlannedPop, Room, count_single_pops, plan_pops
+from ..rules.turns import Wanted
 from ..time.clock import monotonic
 from ..time.durations import parse
 from .declaring import create_missing_queues
-from .suspects import find_suspect
+from .isolating import Isolator
+from .suspects import find_suspects
 
 TOO_MANY_WAITERS = "53400"
 SHORT_WAIT = 0.05  # seconds
+RECALL_WAIT = "200 ms"
+RECALL_MAX = 16  # messages, since others of an unordered partition may come before the suspect
 
 _NEEDS_1_7 = (
     "server_conflicts needs version 1.7 of the extension qlog, and does not work through a router; "
@@ -46,6 +50,7 @@ class Popper:
         self._policies_stale_at = 0.0
         self._batches = {queue: each.batch for queue, each in state.settings.handlers.items()}
         self._is_prepared = False
+        self._isolator = Isolator(state, self.statements)
 
         # How many calls of queue_wait in a row have returned at once. See _avoid_spinning().
         self._instant_waits = 0
@@ -54,7 +59,6 @@ class Popper:
         self._leases_of_last_pop = 0
         self._size_of_last_lease = 0
         self._last_pop_was_ordered = False  # All its messages were of ordered partitions.
-        self._queue_of_suspect: str | None = None
 
     def run(self) -> None:
         """Pop until the run stops. Only a permanent error is raised."""
@@ -109,42 +113,39 @@ class Popper:
 
         # For each queue with its own concurrency, this has how many more calls may start.
         places = self._backlog.places()
-        popped = self._pop_into_backlog(room, places)
+        popped, was_recall = self._pop_into_backlog(room, places)
         if popped:
             self._after_pop(popped)
+        elif was_recall:
+            return
         elif all(places.values()):
+            self._isolator.note_empty_queues()
             self._wait_for_messages()  # Every queue was asked, and all are empty.
         else:
             # A queue is at its concurrency limit. queue_wait would return at once for its messages,
             # which we cannot take. So wait for one of its calls to end, and poll the other queues.
             self._backlog.await_places(places, SHORT_WAIT)
 
-    def _pop_into_backlog(self, room: Room, places: dict[str, int]) -> Popped:
-        """Pop once, hand the messages to the backlog, and return them."""
+    def _pop_into_backlog(self, room: Room, places: dict[str, int]) -> tuple[Popped, bool]:
+        """Pop once for the backlog. Return the messages, and whether only a suspect was sought."""
         popped: Popped = {}
-        suspect = None
+        suspects: Popped = {}
         try:
-            popped = self._pop(room, places)
+            # A suspect is a message that may have killed its last process. It must run alone.
+            recalled = self._isolator.recall(lambda wanted: self._pop_suspect(wanted, room))
+            popped = self._pop(room, places) if recalled is None else recalled
             if popped:
-                # A suspect is a message that may have killed its last process. It must run alone.
-                suspect = find_suspect(self._state, self.statements, popped)
-
+                suspects = find_suspects(self._state, self.statements, popped)
+            if popped or recalled is not None:
                 # A Worker pops on a connection of the handlers' pool. rest() returns it before the
-                # new jobs need it.
+                # jobs need it.
                 self.statements.rest()
         finally:
             # Even after an error the backlog must hear that the pop is over, and get what it has
             # brought.
-            if suspect is None:
-                self._backlog.add(popped)
-            else:
-                self._backlog.add_with_suspect(popped, suspect)
+            self._isolator.hand_over(popped, suspects)
         self._leases_of_last_pop = len(popped)
-
-        # The backlog gives a suspect back if other calls are running. The next pop asks the
-        # suspect's queue first, to fetch it again once the runner is empty.
-        self._queue_of_suspect = None if suspect is None else suspect.lease.queue
-        return popped
+        return popped, recalled is not None
 
     def _after_pop(self, popped: Popped) -> None:
         """Do the chores that were left until the new jobs had been handed to the slots."""
@@ -189,7 +190,7 @@ class Popper:
         # With the option fair, no queue comes first. Otherwise the most urgent one does.
         if self._settings.fair:
             queues = random.sample(queues, len(queues))
-        plans = plan_pops(queues, room.messages, self._batches, places, self._queue_of_suspect)
+        plans = plan_pops(queues, room.messages, self._batches, places)
         for plan in plans:
             # Connecting updates the server's features, from which the statement is built.
             self.statements.prepare()
@@ -197,6 +198,20 @@ class Popper:
             if popped:
                 return popped
         return {}
+
+    def _pop_suspect(self, wanted: Wanted, room: Room) -> Popped:
+        """Pop from a suspect's partition, which its release has put behind all others."""
+        is_ordered = self._policies.get(wanted.queue, Policy()).orders(wanted.partition)
+        queues, places = self._settings.queues, self._backlog.places()
+        plan = plan_pops(queues, room.messages, self._batches, places, first=wanted.queue)[0]
+        pop = self._call_for(plan, room)
+        narrowed = pop._replace(
+            queues=[wanted.queue],
+            partition=wanted.partition,
+            batch=1 if is_ordered else min(pop.batch, RECALL_MAX),
+            wait=RECALL_WAIT,
+        )
+        return self._send(narrowed, 1)
 
     def _count_pops(self, room: Room) -> int:
         """Return how many calls of queue_pop the next statement makes.

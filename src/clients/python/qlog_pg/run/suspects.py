@@ -1,4 +1,4 @@
-"""Finding a message that may have killed the process which held it before. It must run alone."""
+"""Finding the messages that may have killed the process which held them. Each must run alone."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ from ..call.shared_backlog import Popped
 from ..call.state import RunState
 from ..db.own_statements import OwnStatements
 from ..db.sql_text import literal, plain_array
-from ..rules.backlog import Lane
 from ..rules.errors import is_permanent
 from ..rules.lease import ATTEMPT, ID, PARTITION, Policy, Row
 
@@ -21,28 +20,31 @@ def _may_be_suspect(attempt: int, policy: Policy) -> bool:
     return attempt >= SUSPECT_FROM or policy.is_last(attempt)
 
 
-def _first_to_run(suspect: Row, rows: list[Row], policy: Policy) -> Row:
-    """A suspect must not overtake an earlier message of its partition, if that is ordered."""
-    if not policy.orders(suspect[PARTITION]):
-        return suspect
-    return next(row for row in rows if row[PARTITION] == suspect[PARTITION])
+def _first_to_run(suspects: set[str], rows: list[Row], policy: Policy) -> list[Row]:
+    """In an ordered partition no suspect may overtake, so the first message stands for them all."""
+    heads = {row[PARTITION]: row for row in reversed(rows)}
+    firsts = [
+        heads[row[PARTITION]] if policy.orders(row[PARTITION]) else row
+        for row in rows
+        if row[ID] in suspects
+    ]
+    return list({row[ID]: row for row in firsts}.values())
 
 
-def find_suspect(state: RunState, statements: OwnStatements, popped: Popped) -> Lane | None:
-    """Return a lane for the first message of a pop whose last attempt got no answer at all."""
+def find_suspects(state: RunState, statements: OwnStatements, popped: Popped) -> Popped:
+    """Return the messages of a pop whose last attempt got no answer at all."""
     features, group = state.servers.features, state.settings.group or ""
 
     # A router and qlog 1.0 cannot tell why an attempt has failed.
     if not features.has_messages_table:
-        return None
+        return {}
+    suspects = {}
     for lease, rows in popped.items():
         # Only late attempts are looked up, so that most pops cost no query.
         if lease.highest_attempt == 1:
             continue
         retries = [row for row in rows if row[ATTEMPT] > 1]
-        candidates = {
-            row[ID]: row for row in retries if _may_be_suspect(row[ATTEMPT], lease.policy)
-        }
+        candidates = [row[ID] for row in retries if _may_be_suspect(row[ATTEMPT], lease.policy)]
         if not candidates:
             continue
 
@@ -52,15 +54,15 @@ def find_suspect(state: RunState, statements: OwnStatements, popped: Popped) -> 
             progressed = f"{features.jobs_prefix}job_has_progressed({lease.id}, message_id)"
         try:
             found = statements.value(f"""
-                SELECT to_json(message_id) FROM {features.prefix}qlog_messages
+                SELECT json_agg(message_id) FROM {features.prefix}qlog_messages
                 WHERE queue = {literal(lease.queue)} AND consumer_group = {literal(group)}
                   AND message_id = ANY ({plain_array(candidates)})
-                  AND last_error = 'lease expired' AND NOT {progressed} LIMIT 1""")
+                  AND last_error = 'lease expired' AND NOT {progressed}""")
         except psycopg.Error as error:
             warn("could not read why messages have failed: %s", error)
             if is_permanent(error):
-                return None  # The role may not read the table, so there are never suspects.
-            found = next(iter(candidates))  # A wrong suspicion costs only a little time.
+                return {}  # The role may not read the table, so there are never suspects.
+            found = candidates  # A wrong suspicion costs only a little time.
         if found is not None:
-            return Lane(lease, [_first_to_run(candidates[found], rows, lease.policy)])
-    return None
+            suspects[lease] = _first_to_run(set(found), rows, lease.policy)
+    return suspects

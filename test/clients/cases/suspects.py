@@ -1,0 +1,77 @@
+"""Jobs that have lost their runner twice stop neither their own tenant nor the others."""
+
+from driver import Case
+
+
+class Suspects(Case):
+    def push_to(self, key, numbers, seconds=0):
+        self.sql("""SELECT queue_push(%s, json_build_object('n', n, 'steps', %s::json), partition => %s) FROM unnest(%s) AS n""",
+                 self.queue, f'[["sleep", {seconds}], ["insert"]]', key, list(numbers))
+
+    def lose_twice(self, key, count=1):
+        """Lose the first jobs of a key, and take them again. Return the function that loses them the second time."""
+        def take():
+            self.until(lambda: self.stat("leased") == (0,))
+            leases = [self.sql("SELECT lease_id FROM queue_pop(%s, partition => %s, wait => '1 h')", self.queue, key)[0][0] for _ in range(count)]
+            return lambda: self.sql("SELECT queue_renew(id, '1 ms') FROM unnest(%s::bigint[]) AS id", leases)
+        take()()
+        return take()
+
+    def feed(self):
+        """Keep up the backlogs of more tenants than the runner can serve."""
+        if self.stat("ready")[0] < 300:
+            for tenant in range(30):
+                self.push_to(f"tenant {tenant}", [100] * 10, 0.3 + tenant / 100)
+
+    def check_tenant_goes_on(self, **options):
+        self.new_queue(**options)
+        self.push_to("ann", [1, 2])
+        lose = self.lose_twice("ann")
+        self.feed()
+        with self.agent(concurrency=5):
+            self.until(self.done)
+            lose()
+            self.until(lambda: self.feed() or self.done()[:2] == [1, 2])
+        self.assertEqual((self.seen("call", "attempt", n=1), self.seen("call", "running", n=1)), ([3], [1]))
+
+    def test_tenant_goes_on_beside_backlogs(self):
+        self.check_tenant_goes_on()
+
+    def test_tenant_with_a_rate_goes_on(self):
+        self.check_tenant_goes_on(partition_rate_limit=1, partition_rate_period="1500 ms")
+
+    def test_suspect_that_has_gone_is_given_up(self):
+        self.push_to("ann", [1])
+        lose = self.lose_twice("ann")
+        self.push([2], ["gate", self.gate], "insert")
+        with self.agent():
+            self.until(lambda: self.seen("call"))
+            lose()
+            self.until(lambda: self.stat("popped > 3, leased") == (True, 1))
+            self.sql("DELETE FROM qlog_messages WHERE queue = %s AND partition = 'ann'", self.queue)
+            self.push([3], "insert")
+            self.open_gate()
+            self.until(self.is_empty)
+        self.assertEqual(self.done(), [2, 3])
+
+    def test_others_go_on_while_a_long_job_keeps_the_suspect_waiting(self):
+        self.push([1], "insert")
+        lose = self.lose_twice("")
+        self.push([2], ["gate", self.gate], "insert")
+        with self.agent():
+            self.until(lambda: self.seen("call"))
+            lose()
+            self.until(lambda: self.stat("popped")[0] > 3)
+            self.push(range(3, 50), "insert")
+            self.until(lambda: self.done() == list(range(3, 50)))
+            self.open_gate()
+            self.until(self.is_empty)
+        self.assertEqual((self.seen("call", "attempt", n=1), self.seen("call", "running", n=1)), ([3], [1]))
+
+    def test_many_suspects_take_turns_with_other_jobs(self):
+        self.push_to("", [1, 1, 1], 2.6)
+        self.lose_twice("", 3)()
+        self.until(lambda: self.stat("leased") == (0,))
+        self.push([2], "insert")
+        self.work_off()
+        self.assertEqual((self.seen("call")[-1], self.seen("call", "running", n=1), self.done()), (1, [1, 1, 1], [1, 1, 1, 2]))
