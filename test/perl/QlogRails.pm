@@ -41,7 +41,7 @@ sub new
 			end
 			RUBY
 		'config/environment.rb' => "require_relative 'application'\nRails.application.initialize!\n",
-		'config/database.yml' => "$yaml->{code}  database: <%= ENV['PGDATABASE'] %>\n  prepared_statements: false\n  pool: 3\n"
+		'config/database.yml' => "$yaml->{code}  database: <%= ENV['PGDATABASE'] %>\n  prepared_statements: false\n  pool: 3\n  keepalives_count: 4\n"
 		  . "development: *default\nproduction: *default\n",
 		'config/qlog_adapter.rb' => slurp_file("$ENV{TEST_INPUTS}/doc/clients/ruby/qlog_adapter.rb"),
 		'config/initializers/qlog.rb' => block('ruby', 'ignore_tables'),

@@ -4,6 +4,7 @@
 
 require 'active_job'
 require 'active_record'
+require 'active_support/core_ext/kernel/reporting'
 require 'json'
 require 'pg'
 
@@ -70,6 +71,35 @@ class QlogAdapter
     end
   end
 
+  # Lets the connections of a worker's process notice a host that has fallen silent.
+  module Keepalives
+    DEFAULTS = { connect_timeout: 5, keepalives_idle: 5, keepalives_interval: 2,
+                 keepalives_count: 3, tcp_user_timeout: 15_000 }.freeze
+
+    def self.install
+      require 'active_record/connection_adapters/postgresql_adapter'
+      ActiveRecord::ConnectionAdapters::PostgreSQLAdapter.singleton_class.prepend(self)
+      ActiveRecord::Base.connection_pool.release_connection
+      ActiveRecord::Base.connection_pool.flush! # The application may have connected at its start.
+    end
+
+    # database.yml and the PG* variables win. An old libpq does not know all of these settings.
+    def new_client(given)
+      unset = PG::Connection.conndefaults_hash.select { |_, value| value.nil? }.keys
+      super(DEFAULTS.slice(*unset).merge(given))
+    end
+  end
+
+  # Is raised in a job that the worker gives up. A plain rescue does not catch it.
+  class Interrupted < Exception # rubocop:disable Lint/InheritException
+    # qlog brings such a job back, so "retry_on Exception" would make two of it.
+    module Unhandled
+      def rescue_with_handler(error) = error.is_a?(Interrupted) ? nil : super
+    end
+
+    ActiveSupport.on_load(:active_job) { prepend Unhandled }
+  end
+
   # A connection of the worker itself. It leaves the pool, so that jobs cannot delay a renewal.
   class Connection
     # The block tells when to stop repeating a statement.
@@ -103,13 +133,106 @@ class QlogAdapter
     end
   end
 
-  Message = Struct.new(:lease, :id, :payload, :attempt, :server_start)
+  # The age is the number of seconds since the job became due. A suspect has lost two attempts.
+  Message = Struct.new(:lease, :id, :payload, :attempt, :age, :server_start) do
+    def suspect? = attempt.to_i > 2
+    def job_data = JSON.parse(payload).merge('provider_job_id' => id)
+
+    # Does this process have the job's class, and for a mail also its mailer and action?
+    def known?
+      job_class = job_data['job_class'].to_s.safe_constantize
+      return false unless job_class
+      return true unless defined?(ActionMailer::Base) && job_class <= ActionMailer::MailDeliveryJob
+
+      mailer, action = job_data['arguments']
+      mailer.safe_constantize.respond_to?(action)
+    end
+  end
+
+  # The thread that performs a job.
+  class Performer
+    UnknownJob = Class.new(StandardError)
+    CLEANUP_TIME = 10 # seconds for the ensure blocks of an interrupted job
+    CLEANUP_TIME_AT_STOP = 2
+
+    # The thread inherits this mask, so an interruption can reach only the job itself.
+    def initialize(message)
+      @message = message
+      @thread = Thread.handle_interrupt(Interrupted => :never) { Thread.new { perform } }
+    end
+
+    def ends_within?(seconds) = !@thread.join(seconds).nil?
+    def done? = @is_done
+    def error = @thread.value || ThreadError.new('the job ended its thread')
+
+    # Gives the job time to end, and yields once a second meanwhile. This must come before a kill,
+    # because Active Record rolls back all that a killed thread saves, even in its ensure blocks.
+    def interrupt(reason)
+      cancelling_statements { @thread.raise(Interrupted, reason) }
+      1.upto(CLEANUP_TIME) do |seconds|
+        break if ends_within?(1) || (QlogAdapter.out_of_time? && seconds >= CLEANUP_TIME_AT_STOP)
+
+        yield
+      end
+    end
+
+    def kill
+      return unless @thread.alive?
+
+      cancelling_statements { @thread.kill }
+      @thread.join(1)
+    end
+
+    private
+
+    # Returns the job's error, if it has one.
+    def perform
+      Thread.handle_interrupt(Interrupted => :immediate) { execute }
+      @is_done = true
+      nil
+    rescue Exception => e # rubocop:disable Lint/RescueException
+      e
+    ensure
+      ActiveRecord::Base.connection_pool.release_connection
+    end
+
+    def execute
+      ActiveJob::Base.execute(@message.job_data)
+    rescue NameError => e
+      # Inside these callbacks, Rails lets a thread load classes.
+      raise if ActiveJob::Callbacks.run_callbacks(:execute) { @message.known? }
+
+      raise UnknownJob, e.message
+    end
+
+    # The thread can roll back only after its statement has ended. Each cancel has a thread of its
+    # own, since it would wait for minutes for a silent host.
+    def cancelling_statements
+      busy = drivers.select { |driver| busy?(driver) }
+      yield
+      busy.each { |driver| Thread.new { suppress(PG::Error, IOError) { driver.cancel } } }
+    end
+
+    def busy?(driver)
+      driver.transaction_status == PG::PQTRANS_ACTIVE
+    rescue PG::Error
+      false # The job has closed the connection.
+    end
+
+    # raw_connection would wait for the thread's statement.
+    def drivers
+      owned = ActiveRecord::Base.connection_pool.connections.select { |db| db.owner == @thread }
+      values = owned.flat_map { |db| db.instance_variables.map { db.instance_variable_get(_1) } }
+      values.grep(PG::Connection)
+    end
+  end
 
   # Takes messages from the queues that match some patterns. Earlier patterns go first.
   class Source
     LIST = 'SELECT queue FROM qlog.qlog_queues WHERE starts_with(queue, $1)'
     POP = 'SELECT lease_id, message_id::text, payload::text, attempt,
-             pg_postmaster_start_time()::text FROM qlog.queue_pop($1::text[])'
+             extract(epoch FROM now() - pushed_at), pg_postmaster_start_time()::text
+           FROM qlog.queue_pop($1::text[])'
     WAIT = "CALL qlog.queue_wait($1::text[], '1 s')"
     QUEUES_MAX = 64 # in one pop or wait
 
@@ -161,6 +284,9 @@ class QlogAdapter
   class Run
     # queue_fail retries class 40 without costing an attempt, unless it happens again and again.
     INTERRUPTED = '40003'
+    # With this code, queue_fail delays a job for 5 seconds, and never counts that.
+    HELD = 'QL004'
+    DEPLOY_TIME = 600 # seconds for which an unknown job is left to newer workers
     CONFLICT = /\A(40|53|55P03|QL002)/
     LOST = [PG::ConnectionBad, PG::UnableToSend, PG::ConnectionException, PG::AdminShutdown,
             PG::CrashShutdown, PG::IdleInTransactionSessionTimeout,
@@ -180,63 +306,41 @@ class QlogAdapter
     end
 
     def call
-      failure = supervise(Thread.new { perform })
+      failure = supervise(Performer.new(@message))
       return @db.insist('SELECT qlog.queue_ack($1)', @message.lease) unless failure
 
       reason = failure.reason.dup.force_encoding('UTF-8').scrub.delete("\0")
-      warn "qlog: job #{@message.id} failed: #{reason.lines.first}"
+      outcome = failure.sqlstate == HELD ? 'is left to a newer worker' : 'failed'
+      warn "qlog: job #{@message.id} #{outcome}: #{reason.lines.first}"
       @db.insist('SELECT qlog.queue_fail($1, NULL, $2, $3)',
                  @message.lease, failure.sqlstate, reason)
     end
 
     private
 
-    # Returns the job's error, if it has one.
-    def perform
-      ActiveJob::Base.execute(JSON.parse(@message.payload).merge('provider_job_id' => @message.id))
-      @is_done = true
-      nil
-    rescue Exception => e # rubocop:disable Lint/RescueException
-      e
-    ensure
-      ActiveRecord::Base.connection_pool.release_connection
-    end
-
-    # Renews the lease until the job's thread ends, or gives the job up. Returns a Failure, or nil.
-    def supervise(thread)
-      until thread.join(1)
+    # Renews the lease until the job ends, or gives the job up. Returns a Failure, or nil.
+    def supervise(job)
+      until job.ends_within?(1)
         failure = reason_to_give_up
-        return failure if failure && !@is_done
+        next if !failure || job.done?
+
+        job.interrupt(failure.reason) { renew }
+        return failure
       end
-      failure_of(thread.value || ThreadError.new('the job ended its thread')) unless @is_done
+      failure_of(job.error) unless job.done?
     ensure
-      interrupt(thread) if thread.alive?
+      job.kill
     end
 
     def reason_to_give_up
       return Failure.new('57014', 'the job timed out') if @timeout.positive? && elapsed > @timeout
       return Failure.new(INTERRUPTED, 'the worker was stopped') if QlogAdapter.out_of_time?
 
-      gone = @db.insist('SELECT 1 WHERE qlog.queue_renew($1) IS NULL', @message.lease)
-      Failure.new('QL001', 'the lease is gone') if gone.any?
+      Failure.new('QL001', 'the lease is gone') unless renew
     end
 
-    # The thread can roll back only after its statement has ended.
-    def interrupt(thread)
-      busy = drivers_of(thread).select { |driver| driver.transaction_status == PG::PQTRANS_ACTIVE }
-      thread.kill
-      busy.each(&:cancel)
-      thread.join(2) # Its ensure blocks may run.
-    rescue PG::Error
-      thread.kill # It has closed the connection already.
-    end
-
-    # raw_connection would wait for the thread's statement.
-    def drivers_of(thread)
-      owned = ActiveRecord::Base.connection_pool.connections.select { |db| db.owner == thread }
-      values = owned.flat_map { |db| db.instance_variables.map { db.instance_variable_get(_1) } }
-      values.grep(PG::Connection)
-    end
+    # Returns false if the lease is gone.
+    def renew = @db.insist('SELECT 1 WHERE qlog.queue_renew($1) IS NULL', @message.lease).empty?
 
     # retry_on has had its turn, so an error is final (QL005) unless the database has caused it.
     def failure_of(error)
@@ -245,7 +349,11 @@ class QlogAdapter
       conflict = conflict_among(causes)
       return lost_connection(reason) if !conflict && causes.any? { |cause| lost?(cause) }
 
-      Failure.new(conflict || 'QL005', reason)
+      Failure.new(conflict || sqlstate_of(error), reason)
+    end
+
+    def sqlstate_of(error)
+      error.is_a?(Performer::UnknownJob) && @message.age.to_f < DEPLOY_TIME ? HELD : 'QL005'
     end
 
     def conflict_among(errors)
@@ -267,6 +375,45 @@ class QlogAdapter
     def elapsed = QlogAdapter.now - @began
   end
 
+  # A job that kills its worker takes an attempt from all that run beside it. So no job starts
+  # beside a suspect, or they would all become dead letters together. To keep many suspects from
+  # stopping the worker, they take turns with the other jobs.
+  class Turns
+    PATIENCE = 5 # seconds of the first wait for the running jobs
+
+    def initialize = reset
+
+    def reset
+      @others_until = 0
+      @patience = PATIENCE
+      @has_passed = false
+    end
+
+    def for_others? = @has_passed || QlogAdapter.now < @others_until
+
+    # Returns the seconds for which to put a suspect off.
+    def pass
+      @has_passed = true
+      (@others_until - QlogAdapter.now).clamp(0, 1)
+    end
+
+    # Other jobs get one to three times as long as the block takes, so workers get out of step.
+    def for_suspect
+      began = QlogAdapter.now
+      yield
+      @others_until = QlogAdapter.now + ((QlogAdapter.now - began) * rand(1.0..3.0))
+    end
+
+    # The jobs that have overtaken a suspect must end before it starts, or it could kill them.
+    def clear(threads)
+      return unless @has_passed && QlogAdapter.now >= @others_until
+
+      deadline = QlogAdapter.now + @patience
+      for_suspect { threads.each { |thread| thread.join([deadline - QlogAdapter.now, 0].max) } }
+      threads.any?(&:alive?) ? @patience *= 2 : reset
+    end
+  end
+
   # Runs jobs in threads, until it gets SIGTERM.
   class Worker
     def initialize(settings = ENV)
@@ -276,11 +423,13 @@ class QlogAdapter
       @stop_timeout = Float(settings.fetch('STOP_TIMEOUT', '20'))
       @answers = Connection.new { QlogAdapter.out_of_time? }
       @threads = []
+      @turns = Turns.new
       raise ArgumentError, 'QUEUES names no queue' if @patterns.empty?
     end
 
     def serve
       %w[TERM INT].each { |signal| trap(signal) { stop } }
+      Keepalives.install
       @answers.insist('SELECT') # It connects before the jobs can use up the pool.
       source = Source.new(@patterns)
       step(source) until QlogAdapter.stop_by
@@ -297,13 +446,28 @@ class QlogAdapter
 
     def step(source)
       @places.push(:taken) # This waits while all threads are busy.
+      @turns.clear(@threads)
       message = source.take unless QlogAdapter.stop_by
-      return @places.pop unless message
+      return note_no_work unless message
+      return start(message) unless message.suspect?
 
+      @turns.for_others? ? pass_over(message) : @turns.for_suspect { start(message).join }
+    end
+
+    def note_no_work
+      @turns.reset if @threads.none?(&:alive?)
+      @places.pop
+    end
+
+    def pass_over(message)
+      @answers.insist('SELECT qlog.queue_release($1, NULL, $2)',
+                      message.lease, "#{@turns.pass.floor(3)} s")
+      @places.pop
+    end
+
+    def start(message)
       @threads = [*@threads.select(&:alive?), Thread.new { run(message) }]
-      # A job that kills its worker takes an attempt from all that run beside it. So no job
-      # starts beside one that has lost two, or they would all become dead letters together.
-      @threads.last.join if message.attempt.to_i > 2
+      @threads.last
     end
 
     def run(message)
@@ -321,7 +485,6 @@ class QlogAdapter
         desc 'Run the jobs of Active Job from qlog'
         task 'qlog:work' => :environment do
           Rails.application.eager_load! if Rails.configuration.cache_classes
-          ActiveRecord::Base.connection_pool.release_connection
           Worker.new.serve
         end
       end

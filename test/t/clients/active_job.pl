@@ -16,6 +16,7 @@ use Test::More;
 my $node = QlogNode->started('main', extension => 0, conf => ['fsync = off']);
 my $app = QlogRails->new('app/jobs/script.rb' => <<~'JOB', 'app/mailers/greeting.rb' => <<~'MAILER');
 	class Script < ActiveJob::Base
+	  retry_on QlogAdapter::Interrupted, wait: 0 # as "retry_on Exception" would
 	  retry_on IOError, wait: 0, attempts: 3
 	  discard_on KeyError
 
@@ -94,7 +95,7 @@ page_database($node, 'shop');
 connect_as_app();
 $db->value(q{create table notes (name text collate "C"); create table held (); create sequence conflicts;
 	select queue_create('active_job.default', '{"lease": "1 h"}')});
-start(STOP_TIMEOUT => 1);
+start(STOP_TIMEOUT => 1, PGCONNECT_TIMEOUT => 170);
 
 case 'a job commits with its transaction, and runs outside one' => sub {
 	job('a', q{
@@ -178,8 +179,41 @@ case 'changed code in development' => sub {
 	ends_with('a b', '');
 };
 
+case 'a job and a mail that only a newer worker knows' => sub {
+	my $enqueue = q{Script.new('%s').tap { |job| def job.serialize = super.merge('job_class' => '%s') }.enqueue};
+
+	job('a', sprintf($enqueue, 'b', 'Novel') . q{; ActionMailer::MailDeliveryJob.perform_later('Greeting', 'bye', 'deliver_now', args: [])});
+	job('typo', 'Novle');
+	await("count(*) = 3 from qlog_messages where state in ('delayed', 'dead')");
+	like($app->output, qr/is left to a newer worker: .*Novel/, 'the worker says what it lacks');
+	$app->append('app/jobs/novel.rb', "class Novel < Script; end\n");
+	$app->append('app/mailers/greeting.rb', "class Greeting; def bye = Script.new.note('c'); end\n");
+	$db->value("update qlog_messages set visible_at = now() where state = 'delayed'");
+	ends_with('a b c typo', 'typo');
+
+	job('d', 'silence_warnings { QlogAdapter::Run.const_set(:DEPLOY_TIME, 1) }; ' . sprintf($enqueue, 'never', 'Removed'));
+	ends_with('a b c d typo', 'never typo');
+	like(reason('never'), qr/Removed/, 'after the time for a deployment, the job dies with the name of its class');
+};
+
+case 'keepalives give way to the settings of the application' => sub {
+	job('a', 'note db.raw_connection.conninfo_hash.values_at(:connect_timeout, :keepalives_count, :keepalives_idle).join("/")');
+	ends_with('170/4/5 a', '');
+};
+
+case 'an interrupted job saves in its ensure block' => sub {
+	my @ids = map { job($_, "begin; db.transaction { note 'undone'; $_ }; ensure; db.transaction { note 'saved' }; end") } qw(hold sleep);
+
+	await_held(1);
+	await("count(*) = 2 from notes");
+	await("count(*) = 2 from pg_locks where relation = 'notes'::regclass and mode = 'RowExclusiveLock'");
+	$db->value("select queue_delete('active_job.default', '{$ids[0], $ids[1]}'::uuid[])");
+	$node->wait_until(sub { 2 == grep { $app->output =~ /$_ failed/ } @ids }, 'both jobs to end');
+	ends_with('hold saved saved sleep', '');
+};
+
 case 'SIGTERM in a long job' => sub {
-	job('a', 'loop { sleep rescue nil }');
+	job('a', 'loop { suppress(Exception) { sleep } }');
 	await('count(*) = 1 from notes');
 	stops_ok();
 	like($db->value('select last_error from qlog_messages'), qr/the worker was stopped/, 'the job says why it is back');
@@ -210,7 +244,7 @@ case 'PgBouncer in transaction mode, the order of QUEUES, and SIGTERM in a job t
 if ($ENV{QLOG_FULL})
 {
 	case 'hung jobs' => sub {
-		job('a', 'loop { sleep rescue nil }');
+		job('a', 'loop { suppress(Exception) { sleep } }');
 		job('b', "db.transaction { note 'undone'; hold }");
 		start(JOB_TIMEOUT => 10);
 		ends_with('a b', 'a b');
@@ -224,6 +258,23 @@ if ($ENV{QLOG_FULL})
 		start(PGOPTIONS => '-c idle_in_transaction_session_timeout=500');
 		ends_with('a', 'a');
 		like(reason('a'), qr/outlasted idle_in_transaction/, 'the reason names the limit');
+		stops_ok();
+	};
+
+	case 'jobs that have lost two attempts take turns with the others' => sub {
+		$db->value("select queue_set('active_job.default', 'retry_limit', '3')");
+		job('suspect', 'sleep 3') foreach 1 .. 3;
+		foreach (1, 2)
+		{
+			$db->value("select lease_id from queue_pop('active_job.default', wait => '1 h')") foreach 1 .. 3;
+			$db->value('select count(queue_nack(lease_id)) from qlog_leases');
+		}
+		job('other', "sleep 10; note 'done'");
+		$db->value('alter table notes add turn serial');
+		start();
+		ends_with('done other suspect suspect suspect', '');
+		like($db->value("select string_agg(name, ' ' order by turn) from notes"), qr/^suspect .*other done suspect/,
+			'the other job overtakes a suspect, which does not start beside it');
 		stops_ok();
 	};
 
