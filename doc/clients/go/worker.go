@@ -7,9 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"net"
 	"os"
 	"os/signal"
 	"regexp"
+	"runtime"
 	"strings"
 	"syscall"
 	"time"
@@ -26,7 +28,8 @@ var (
 	stopTimeout = must(time.ParseDuration(setting("STOP_TIMEOUT", "20") + "s"))
 	validState  = regexp.MustCompile("^[0-9A-Z]{5}$")
 	// The option sends each statement in one round trip, which PgBouncer needs.
-	pool = must(sql.Open("postgres", "binary_parameters=yes"))
+	connector = must(pq.NewConnector("binary_parameters=yes"))
+	pool      = sql.OpenDB(connector)
 	// SIGTERM ends stop at once, and giveUp after stopTimeout.
 	stop, _           = signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	giveUp, giveUpNow = context.WithCancel(context.Background())
@@ -174,7 +177,29 @@ func must[T any](value T, err error) T {
 	return value
 }
 
+// dialer makes connections that fail if their host falls silent.
+type dialer struct{ *net.Dialer }
+
+// DialTimeout only completes the interface, since lib/pq prefers DialContext.
+func (d dialer) DialTimeout(network, address string, _ time.Duration) (net.Conn, error) {
+	return d.Dial(network, address)
+}
+
+// limitSilence covers a statement on its way, during which TCP sends no keepalives.
+func limitSilence(_, _ string, socket syscall.RawConn) error {
+	return socket.Control(func(fd uintptr) { setUserTimeout(syscall.SetsockoptInt, fd) })
+}
+
+// The type of a socket differs on Windows, and only Linux has the option.
+func setUserTimeout[Socket ~int | ~uintptr](set func(Socket, int, int, int) error, fd uintptr) {
+	if tcpUserTimeout := 18; runtime.GOOS == "linux" {
+		_ = set(Socket(fd), syscall.IPPROTO_TCP, tcpUserTimeout, 15000) // A Unix socket refuses it.
+	}
+}
+
 func main() {
+	const patience = 5 * time.Second
+	connector.Dialer(dialer{&net.Dialer{Timeout: patience, KeepAlive: patience, Control: limitSilence}})
 	pool.SetConnMaxLifetime(time.Minute) // No connection stays with a standby after a failover.
 	go func() {
 		<-stop.Done()

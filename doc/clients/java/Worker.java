@@ -92,6 +92,7 @@ public class Worker {
         do {
             try (Connection db = POOL.getConnection()) {
                 db.setAutoCommit(true); // A pool with autocommit off would roll each pop back.
+                db.setNetworkTimeout(Runnable::run, 15_000); // The host may have fallen silent.
                 return query(db, sql, values);
             } catch (SQLException error) {
                 // Waiting does not cure a bad argument, or a missing queue or privilege.

@@ -31,12 +31,16 @@ function run(PDO $db, object $job): void
         throw failure(INTERRUPTED, 'its last worker was lost');
     }
     try {
+        // PHP drops an asynchronous signal if the call that it meets throws. So only jobs get those.
+        pcntl_async_signals(true);
+        pcntl_signal_dispatch();
         $running = true;
         pcntl_alarm($stopping ? STOP_TIMEOUT : JOB_TIMEOUT);
         handle($db, $job);
     } finally {
         $running = false;
         pcntl_alarm(0);
+        pcntl_async_signals(false);
     }
     if (query($db, "SELECT current_setting('worker.job') AS job")->job !== 'on') {
         throw new LogicException('the handler ended its transaction, or reset all settings');
@@ -84,8 +88,10 @@ function step(PDO $db): void
 
 function connect(): PDO
 {
+    // With these settings, a connection fails if its host falls silent.
+    $dsn = 'pgsql:keepalives_idle=5 keepalives_interval=2 keepalives_count=3 tcp_user_timeout=15000';
     // PgBouncer loses prepared statements.
-    return new class ('pgsql:', options: [PDO::PGSQL_ATTR_DISABLE_PREPARES => true]) extends PDO {
+    return new class ($dsn, options: [PDO::PGSQL_ATTR_DISABLE_PREPARES => true]) extends PDO {
         // After a rollback, each further statement of the handler would commit by itself.
         public function rollBack(): bool
         {
@@ -111,7 +117,6 @@ function failure(string $sqlstate, string $reason): PDOException
 }
 
 $running = $stopping = false;
-pcntl_async_signals(true);
 foreach ([SIGTERM, SIGINT] as $signal) {
     pcntl_signal($signal, function () use (&$stopping): void {
         $stopping = true;
@@ -138,4 +143,5 @@ while (!$stopping) {
         unset($db, $error); // This closes the connection, which gives its job back.
         sleep(1);
     }
+    pcntl_signal_dispatch();
 }

@@ -92,6 +92,10 @@ class Worker
 
   def abandon(job, thread)
     thread.kill
+    Thread.new { cancel(job) }.join(2) # A cancel would wait for minutes for a silent host.
+  end
+
+  def cancel(job)
     job.connection&.cancel # The thread can roll back only after its statement has ended.
   rescue PG::Error
     nil # It has closed the connection already.
@@ -161,7 +165,11 @@ class Worker
 end
 
 if $PROGRAM_NAME == __FILE__
-  # PgBouncer loses prepared statements.
-  ActiveRecord::Base.establish_connection(adapter: 'postgresql', prepared_statements: false)
+  # PgBouncer loses prepared statements. The other settings let the worker notice a silent host.
+  ActiveRecord::Base.establish_connection(
+    adapter: 'postgresql', prepared_statements: false,
+    connect_timeout: ENV.fetch('PGCONNECT_TIMEOUT', 5), tcp_user_timeout: 15_000,
+    keepalives_idle: 5, keepalives_interval: 2, keepalives_count: 3
+  )
   Worker.new.serve
 end
