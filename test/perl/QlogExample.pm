@@ -172,7 +172,7 @@ my $triggers = q{
 # Writes and compiles the program, and returns its command.
 sub _build
 {
-	my ($language) = @_;
+	my ($class, $language) = @_;
 	my $code = slurp_file("$ENV{TEST_INPUTS}/doc/clients/$language/$file{$language}");
 	my $path = "$dir/$file{$language}";
 
@@ -196,7 +196,7 @@ sub _build
 sub new
 {
 	my ($class, $node, $language) = @_;
-	my $self = bless { node => $node, name => $language, command => _build($language) }, $class;
+	my $self = bless { node => $node, name => $language, command => $class->_build($language) }, $class;
 
 	$node->sql("create database $language owner app");
 	$node->safe_psql($language, "create extension qlog_own_schema cascade; alter database $language set search_path = public, qlog");
@@ -208,6 +208,10 @@ sub new
 }
 
 sub name { return $_[0]{name}; }
+sub queue { return 'payments'; }
+
+# Puts words before the command.
+sub run_under { return unshift @{ $_[0]{command} }, @_[ 1 .. $#_ ]; }
 
 # ------------------------------------------------------------------------------------------------
 # The process
@@ -292,14 +296,14 @@ sub clear
 	$self->await_exit;
 	$self->value(q{select count(pg_terminate_backend(pid)) from pg_stat_activity where usename = 'app' and datname = current_database()});
 	$self->await(sessions('true') . ' = 0');
-	$self->value(q{select queue_drop('payments')});
-	$self->value(q{set local role app; select queue_create('payments', '{"lease": "1 h", "retry_limit": 0}')});
+	$self->value(q{select count(queue_drop(queue)) from qlog_queues});
+	$self->value(qq{set local role app; select queue_create('@{[ $self->queue ]}', '{"lease": "1 h", "retry_limit": 0}')});
 	$self->value('truncate payment, held, conflicting');
 	@$self{qw(starts log_mark output_mark)} = (0, -s $self->{node}->logfile, -s $self->{output} || 0);
 	return;
 }
 
-sub set { return $_[0]->value("select queue_set('payments', '$_[1]', '$_[2]')"); }
+sub set { return $_[0]->value("select queue_set('@{[ $_[0]->queue ]}', '$_[1]', '$_[2]')"); }
 sub hold { return $_[0]->value("insert into held values ($_[1])"); }
 sub let_go { return $_[0]->value('delete from held'); }
 sub await_held { return $_[0]->await(sessions("wait_event = 'PgSleep'") . ' = 1'); }
@@ -322,7 +326,7 @@ sub expire_leases
 	return $self->value("select count(queue_renew(lease_id, '1 ms')) from qlog_leases");
 }
 
-sub is_drained { return $_[0]->value("select ready + blocked + leased + delayed = 0 from qlog_stat_queues where queue = 'payments'") eq 't'; }
+sub is_drained { return $_[0]->value("select ready + blocked + leased + delayed = 0 from qlog_stat_queues where queue = '@{[ $_[0]->queue ]}'") eq 't'; }
 sub rows { return $_[0]->value(q{select coalesce(string_agg(id::text, ' ' order by id), '') from payment}); }
 sub dead { return $_[0]->value(q{select coalesce(string_agg(payload->>'id', ' ' order by (payload->>'id')::int), '') from qlog_dead_letters}); }
 sub reason { return $_[0]->value("select reason from qlog_dead_letters where payload->>'id' = '$_[1]'"); }

@@ -5,6 +5,7 @@
 #   system(QlogNetwork::on('a'), COMMAND);
 #   QlogNetwork::lose('a', 'b');    packets from a to b vanish, and nobody is told
 #   QlogNetwork::cut('a', 'b');     the same in both directions
+#   QlogNetwork::strand('a', 'b');  the same, but only for the connections that a has opened so far
 #   QlogNetwork::heal();
 #
 # Each host is a network namespace. The test runs in one more, which routes between them and has no way out. All of them, and the
@@ -47,6 +48,18 @@ sub cut
 	return;
 }
 
+sub strand
+{
+	my ($from, $to) = @_;
+
+	foreach my $port (map { /:(\d+)\s/ } _connections($from, $to))
+	{
+		push @rules, [ 'from', address($from), 'sport', $port, 'blackhole' ], [ 'to', address($from), 'dport', $port, 'blackhole' ];
+		_run(qw(ip rule add), @$_) foreach @rules[ -2, -1 ];
+	}
+	return;
+}
+
 sub heal
 {
 	_run(qw(ip rule delete), @$_) foreach splice @rules;
@@ -54,14 +67,16 @@ sub heal
 }
 
 # The number of a host's TCP connections to another, with those that are being closed but without those that are being opened.
-sub connections
+sub connections { return scalar(() = _connections(@_)) }
+
+sub _connections
 {
 	my ($from, $to) = @_;
 
 	open(my $list, '-|', on($from), qw(ss -Htn state synchronized exclude time-wait dst), address($to)) or croak "ss: $!";
 	my @lines = readline $list;
 	close $list or croak 'ss has failed';
-	return scalar @lines;
+	return @lines;
 }
 
 sub _run
