@@ -31,7 +31,7 @@ function run(PDO $db, object $job): void
         throw failure(INTERRUPTED, 'its last worker was lost');
     }
     try {
-        // PHP drops an asynchronous signal if the call that it meets throws. So only jobs get those.
+        // PHP can drop an asynchronous signal during a call that throws. So only jobs get those.
         pcntl_async_signals(true);
         pcntl_signal_dispatch();
         $running = true;

@@ -87,7 +87,7 @@ class Isolator:
         self._backlog.await_answered(TURN_MIN)  # Or our own lease would look like that of another.
         try:
             return self._statements.value(f"""
-                SELECT to_json(greatest(extract(epoch FROM visible_at - now()), 0))
+                SELECT to_json(least(greatest(extract(epoch FROM visible_at - now()), 0), 3600))
                 FROM {prefix}qlog_messages
                 WHERE queue = {literal(wanted.queue)} AND consumer_group = {literal(group)}
                   AND message_id = {literal(wanted.message_id)}
