@@ -114,6 +114,21 @@ def test_a_superuser_runs_no_code_of_a_trusted_owner(shop: Shop, addition: str) 
         shop.app.control.ping(timeout=0.1)
 
 
+def test_a_superuser_calls_no_namesake(shop: Shop) -> None:
+    namesakes = ["public.has_database_privilege(name, text)", "public.count(oid)", "public.unnest(bigint[])"]
+    for each in namesakes:
+        shop.sql(f"CREATE FUNCTION {each} RETURNS boolean LANGUAGE plpgsql AS 'BEGIN RAISE division_by_zero; END'")
+    try:
+        become(shop, ADMIN["user"])
+        shop.send("note", "held")
+        with shop.app.connection() as connection:
+            connection.default_channel.basic_get(shop.queue)
+            connection.default_channel.leases.keep()
+            assert shop.sql("SELECT renewals > 0 FROM qlog.qlog_leases WHERE queue = 'QUEUE'") == [(True,)]
+    finally:
+        shop.sql(f"DROP FUNCTION {', '.join(namesakes)}")
+
+
 def test_commands_before_the_first_start_take_nothing(shop: Shop, caplog: pytest.LogCaptureFixture) -> None:
     for role in (ADMIN["user"], shop.queue, "app"):
         become(shop, role)

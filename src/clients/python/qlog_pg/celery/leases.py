@@ -27,7 +27,8 @@ UNREADABLE = f"SELECT qlog.queue_reject({_MESSAGE}, 'not a message of Celery')"
 _POP = """SELECT queue, lease_id, message_id::text, attempt, payload::text FROM qlog.queue_pop(
     %(queues)s::text[], %(batch)s::int, NULL, NULL, NULL, %(time)s::interval,
     false, NULL, NULL, true)"""
-_RENEW = "SELECT qlog.queue_renew(id, %(time)s::interval) FROM unnest(%(leases)s::bigint[]) AS id"
+_RENEW = """SELECT qlog.queue_renew(id, %(time)s::interval)
+    FROM pg_catalog.unnest(%(leases)s::bigint[]) AS id"""
 _IS_SUSPECT = f"""
     SELECT 1 FROM qlog.qlog_messages
     WHERE queue = %(queue)s AND consumer_group = '' AND message_id = %(id)s::uuid

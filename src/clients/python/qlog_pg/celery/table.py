@@ -21,7 +21,8 @@ _NO_PRIVILEGE = (
 )
 
 # The owner of the schema counts too, because it can replace the table. pg_has_role() would not do,
-# as it takes a superuser for a member of every role.
+# as it takes a superuser for a member of every role. A function whose arguments have other types
+# than it declares names its schema, or a namesake in public would win.
 _ACCESS = """
     WITH RECURSIVE mine AS (
         SELECT oid FROM pg_roles WHERE rolname = current_user
@@ -31,9 +32,9 @@ _ACCESS = """
         UNION SELECT oid FROM pg_roles WHERE rolsuper OR rolname = 'pg_database_owner'
         UNION SELECT datdba FROM pg_database WHERE datname = current_database()
         UNION SELECT min(owner::oid) FROM qlog.qlog_queues WHERE queue = ANY (%(queues)s::text[])
-            HAVING count(DISTINCT owner::oid) = 1)
+            HAVING pg_catalog.count(DISTINCT owner::oid) = 1)
     SELECT rolname::text, current_database()::text, c.oid IS NOT NULL,
-        has_database_privilege(current_database(), 'CREATE')
+        pg_catalog.has_database_privilege(current_database(), 'CREATE')
             AND has_schema_privilege(n.oid, 'CREATE') IS NOT FALSE,
         has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'INSERT')
             AND has_table_privilege(c.oid, 'SELECT'),
