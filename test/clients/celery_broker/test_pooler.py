@@ -2,12 +2,13 @@
 import os
 import subprocess
 import tempfile
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import psycopg
 import pytest
-from conftest import ADMIN, PATIENCE, Shop, direct_url, until
+from conftest import ADMIN, PATIENCE, Shop, direct_url, slow, until
 from qlog_pg.celery import send_through
 
 BOUND = "SELECT exchange FROM qlog_celery.binding WHERE queue = 'QUEUE.feeds' ORDER BY 1"
@@ -71,6 +72,22 @@ def test_an_alias_is_looked_up_once(shop: Shop, pooler: str) -> None:
         other.execute("SELECT 1")
         shop.send("note", "knows")
     assert shop.states() == ["ready", "ready"]
+
+
+@slow
+def test_a_worker_outlasts_a_full_pool(shop: Shop, pooler: str) -> None:
+    url = direct_url("app", host=pooler)
+    shop.configure(broker_url=url, broker_transport_options={"lease": "1 h"})
+    shop.send("step", "done", "gate", 1)
+    shop.worker("threads", "--without-mingle")
+    until(shop.runs)
+    with psycopg.connect(url) as first, psycopg.connect(url) as second:
+        for db in (first, second):
+            db.execute("SELECT 1")
+        (shop.folder / "gate").touch()
+        time.sleep(10)  # This outlasts connect_timeout and Kombu's retries.
+    until(lambda: "done" in shop.runs() and shop.states() == [])
+    assert shop.runs() == ["done", "gate", "gate"]
 
 
 def test_a_caller_that_may_only_push(shop: Shop) -> None:
