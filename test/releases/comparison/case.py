@@ -11,7 +11,7 @@ class Case:
     play: Callable
     # The measures that depend on timing in this case, each with its Tolerance.
     tolerances: dict = field(default_factory=dict)
-    # "handler", or the name of a program in workers/.
+    # "handler", the name of a program in workers/, or "own" if the case pops itself.
     consumer: str = "handler"
     # Further lines of postgresql.conf.
     settings: tuple = ()

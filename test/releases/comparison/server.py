@@ -64,6 +64,13 @@ class Side:
         if not keep:
             shutil.rmtree(data)
 
+    def copy_database(self, data, target, options):
+        """Dump the database of a running server with its messages, and restore it into a new one."""
+        server = ("-h", data, "-U", "postgres")
+        self._run("pg_dump", *server, "-Fc", "--include-foreign-data=queue_copy", "-f", data / "dump", *options, "postgres")
+        self._run("createdb", *server, target)
+        self._run("pg_restore", *server, "-d", target, data / "dump")
+
     @contextlib.contextmanager
     def _running(self, data):
         log = Path(f"{data}.log")
@@ -90,5 +97,5 @@ class Side:
             raise RuntimeError(f"{program} has failed: {result.stderr}")
 
 
-def connect(data, user):
-    return psycopg.connect(host=str(data), user=user, dbname="postgres", autocommit=True, options="-c statement_timeout=2min")
+def connect(data, user, database="postgres"):
+    return psycopg.connect(host=str(data), user=user, dbname=database, autocommit=True, options="-c statement_timeout=2min")

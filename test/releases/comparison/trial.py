@@ -69,8 +69,13 @@ class Trial:
     def close(self):
         self._cleanup.close()
 
-    def session(self, user="app"):
-        return self._cleanup.enter_context(contextlib.closing(connect(self._data, user)))
+    def session(self, user="app", database="postgres"):
+        return self._cleanup.enter_context(contextlib.closing(connect(self._data, user, database)))
+
+    def restore(self, *options):
+        """Return a session in a database that is restored from a dump with these options."""
+        self._side.copy_database(self._data, "restored", options)
+        return self.session("postgres", "restored")
 
     def value(self, sql, *arguments):
         return self.db.execute(sql, arguments or None).fetchone()[0]
@@ -97,6 +102,8 @@ class Trial:
         if self._consumer == "handler" and not function:
             self.db.execute(HANDLER)
         self._first_lsn = self.value("SELECT pg_current_wal_insert_lsn()::text")
+        if self._consumer == "own":
+            return
         if self._consumer == "handler":
             self.db.execute("SELECT handler_set('jobs', %s)", [function or "app.handle"])
         else:
@@ -163,6 +170,8 @@ class Trial:
             raise RuntimeError(f"the worker has ended with {self._worker.returncode}:\n{(self._data / 'worker.log').read_text()[-1000:]}")
 
     def _stop(self):
+        if self._consumer == "own":
+            return
         if self._consumer == "handler":
             self.db.execute("SELECT handler_drop('jobs')")
             return
