@@ -124,6 +124,8 @@ typedef struct QcSleep
 	uint64_t	laps;
 	uint64_t	evictions;
 	int64_t		replay_headroom;	/* a replay makes room if it has less */
+	uint64_t	futile_left;	/* free bytes when a replay last searched in vain for room to rouse */
+	uint64_t	futile_copies;	/* QcState.copies_stored at that time */
 } QcSleep;
 
 #endif							/* QC_STATE_ROOT_H */
