@@ -81,7 +81,10 @@ extern bool qc_evict_unlinked(QcState *st, QcPartition *partition);
 /* Tell the scans and sweeps that a partition is about to sleep, or has just been roused. */
 extern void qc_evict_tell_groups(QcState *st, const QcPartition *partition, bool sleeps);
 
-/* After a checkpoint: if memory is short, let the hand go round once at most. Pauses. */
+/*
+ * After a checkpoint: evict the idle partitions that only a grown budget has room for. Then, if memory is
+ * short, let the hand go round once at most. Pauses.
+ */
 extern void qc_evict_ahead(QcState *st);
 
 /* After a credit has failed: evict, or wait until that is possible. Returns false if another try is useless. Pauses. */

@@ -288,16 +288,31 @@ mem_smaller(uint64_t a, uint64_t b)
 	return a < b ? a : b;
 }
 
+/* Return the bytes of the resident partitions, with their cursors and names. */
+static uint64_t
+mem_partition_bytes(const QcMem *mem)
+{
+	uint64_t	bytes = (uint64_t) mem->pools[QC_CLASS_PARTITION].nused * QC_BYTES_PARTITION + (uint64_t) mem->pools[QC_CLASS_CURSOR].nused * QC_BYTES_CURSOR;
+
+	for (int i = QC_CLASS_NAME32; i <= QC_CLASS_NAME256; i++)
+		bytes += (uint64_t) mem->pools[i].nused * class_info[i].bytes;
+	return bytes;
+}
+
 /* Estimate the bytes of the partitions that flights keep resident, from the average size of a partition. */
 static uint64_t
 mem_busy_partition_bytes(const QcMem *mem)
 {
 	uint64_t	partitions = mem->pools[QC_CLASS_PARTITION].nused;
-	uint64_t	bytes = partitions * QC_BYTES_PARTITION + (uint64_t) mem->pools[QC_CLASS_CURSOR].nused * QC_BYTES_CURSOR;
+	uint64_t	bytes = mem_partition_bytes(mem);
 
-	for (int i = QC_CLASS_NAME32; i <= QC_CLASS_NAME256; i++)
-		bytes += (uint64_t) mem->pools[i].nused * class_info[i].bytes;
 	return mem->nbusy_cursors >= partitions ? bytes : bytes / partitions * mem->nbusy_cursors;
+}
+
+uint64_t
+qc_mem_idle(const QcMem *mem)
+{
+	return mem_partition_bytes(mem) - mem_busy_partition_bytes(mem);
 }
 
 uint64_t

@@ -152,6 +152,9 @@ extern void qc_mem_init(QcMem *mem, uint64_t size, uint64_t fixed,
 /* Estimate the bytes of waiting work: flights and delayed messages, and the objects that they keep in memory. */
 extern uint64_t qc_mem_waiting(const QcMem *mem);
 
+/* Estimate the bytes of the resident partitions that have no flights. */
+extern uint64_t qc_mem_idle(const QcMem *mem);
+
 /* Let the state budget follow the waiting work, as if there were `more` bytes of it. Credits do this by themselves. */
 extern void qc_mem_grow(QcMem *mem, uint64_t more);
 
