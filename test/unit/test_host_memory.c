@@ -83,6 +83,23 @@ test_reservations(void)
 	CHECK(qc_host_memory(root).has_huge_pages);
 }
 
+static void
+test_room_beside_buffers(void)
+{
+	QcHostMemory host;
+
+	put("proc/meminfo", "MemTotal:       25165824 kB\nHugePages_Total:    4096\nHugetlb:         8388608 kB\n");
+	host = qc_host_memory(root);
+	host.bytes = 0;
+	CHECK_U64(qc_host_memory_beside(&host, 6 * GB, true), 16 * GB);
+	CHECK_U64(qc_host_memory_beside(&host, 6 * GB, false), 10 * GB);
+	CHECK_U64(qc_host_memory_beside(&host, 9 * GB, true), 7 * GB);
+	host.bytes = 2 * GB;
+	CHECK_U64(qc_host_memory_beside(&host, 6 * GB, true), 2 * GB);
+	CHECK_U64(qc_host_memory_beside(&host, GB, false), GB);
+	CHECK_U64(qc_host_memory_beside(&host, 6 * GB, false), 0);
+}
+
 int
 main(void)
 {
@@ -90,6 +107,7 @@ main(void)
 		abort();
 	UNIT_RUN(test_limits);
 	UNIT_RUN(test_reservations);
+	UNIT_RUN(test_room_beside_buffers);
 	while (nmade > 0)
 		(void) remove(made[--nmade]);
 	(void) remove(root);

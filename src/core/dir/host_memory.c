@@ -102,9 +102,23 @@ qc_host_memory(const char *root)
 	ram = host_number_after(text, "MemTotal:") * 1024;
 	if (ram < host.bytes)
 		host.bytes = ram;
+	host.ram_bytes = ram;
+	host.huge_bytes = host_number_after(text, "Hugetlb:") * 1024;
 	host.has_huge_pages = host_number_after(text, "HugePages_Total:") > 0;
 	if (host_read(root, "proc/sys/vm/nr_overcommit_hugepages", text) && host_number_after(text, "") > 0)
 		host.has_huge_pages = true;
 	host.overcommits = host_read(root, "proc/sys/vm/overcommit_memory", text) && host_number_after(text, "") != STRICT_OVERCOMMIT;
 	return host;
+}
+
+uint64_t
+qc_host_memory_beside(const QcHostMemory *host, uint64_t buffers, bool huge)
+{
+	uint64_t	ordinary = host->ram_bytes > host->huge_bytes ? host->ram_bytes - host->huge_bytes : 0;
+
+	if (host->bytes != 0 && host->bytes < ordinary)
+		ordinary = host->bytes;
+	if (huge && buffers <= host->huge_bytes)
+		return ordinary;
+	return ordinary > buffers ? ordinary - buffers : 0;
 }

@@ -10,6 +10,8 @@
 
 #include "postgres.h"
 
+#include "core/dir/host_memory.h"
+
 #define QLOG_DEFAULT_CEILING_MAX_KB (4 * 1024 * 1024)	/* a larger state takes too long to load */
 
 /* The ceiling in force, and why the memory cannot grow. */
@@ -30,6 +32,12 @@ qlog_state_grows(void)
 {
 	return qlog_ceiling.obstacle == NULL;
 }
+
+/* May PostgreSQL's segment lie in huge pages? */
+extern bool qlog_may_use_huge_pages(const QcHostMemory *host);
+
+/* Return the kB that qlog can fill: three quarters of the ordinary memory beside shared_buffers. */
+extern uint64 qlog_machine_room_kb(const QcHostMemory *host);
 
 /* Return a sentence to append to the advice to raise qlog.state_memory, if that would end the growth, or else "". */
 extern const char *qlog_ceiling_reminder(void);
