@@ -15,6 +15,7 @@
 
 #include "core/base/array.h"
 #include "core/base/search.h"
+#include "core/dir/memory_need.h"
 #include "core/dir/subtree.h"
 
 #define NAME_SIZE	256
@@ -280,7 +281,7 @@ dir_expected_in_root(const DirName *name)
 {
 	static const char *const directories[] = {"qlog", "store", "traces", "replication", "snapshots",
 	"groups", QC_DEDUP_NAME, NULL};
-	static const char *const files[] = {"IDENTITY", "SITES", "FLOOR", "MEMORY", "LOCK", QC_RESERVE_NAME, QC_MARKER_NAME,
+	static const char *const files[] = {"IDENTITY", "SITES", "FLOOR", "MEMORY", QC_MEMORY_NEED_NAME, "LOCK", QC_RESERVE_NAME, QC_MARKER_NAME,
 	QC_PLACE_NAME, QC_SERVER_NAME, QC_ADOPT_NAME, QC_STOPPED_NAME, "HISTORY", "store.IDENTITY", "store.LOCK", "store.SERVER", NULL};
 	const char *const *list = name->is_directory ? directories : files;
 

@@ -4,6 +4,7 @@
  *
  * PostgreSQL maps all shared memory at its start, so the ceiling is reserved then. By default it
  * exceeds qlog.state_memory only where that reservation costs nothing and cannot prevent the start.
+ * A start raises a default ceiling if the stored work needs more (pg/shared/state_block.h).
  */
 #ifndef QLOG_BASE_CEILING_H
 #define QLOG_BASE_CEILING_H
@@ -18,6 +19,7 @@
 typedef struct QlogCeiling
 {
 	int			kb;				/* never below qlog.state_memory */
+	int			most_kb;		/* to which a start may raise it; 0 if it was set */
 	const char *setting;		/* the one that an operator should raise */
 	const char *obstacle;		/* a clause, or NULL if the memory grows */
 } QlogCeiling;

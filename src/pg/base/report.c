@@ -152,6 +152,7 @@ report_hint_memory_full(const QcError *err)
 	static char hint[384];
 	const QlogMemorySetting *setting = qlog_memory_setting_in(err->text);
 	const char *enough = strstr(err->text, " kB would be enough");
+	const char *need = strstr(err->text, QLOG_NEED_WORDS);
 	bool		is_state = setting != NULL && setting->kb == &qlog_ceiling.kb;
 	const char *name;
 
@@ -170,7 +171,10 @@ report_hint_memory_full(const QcError *err)
 	if (setting == NULL)
 		return NULL;
 	name = is_state ? qlog_ceiling.setting : setting->name;
-	if (strstr(err->text, "last ran with") != NULL)
+	if (need != NULL)
+		snprintf(hint, sizeof(hint), "Set \"qlog.max_state_memory\" to at least %lluMB, on a machine that has room for it, and restart the server. Nothing is lost.",
+				 (strtoull(need + strlen(QLOG_NEED_WORDS), NULL, 10) + 1023) / 1024);
+	else if (strstr(err->text, "last ran with") != NULL)
 		snprintf(hint, sizeof(hint), "Set \"%s\" back to the size of that run, and restart the server. Nothing is lost.%s", name,
 				 is_state ? " On a standby or after a restore, the size that qlog_health names on the primary is enough too." : "");
 
@@ -184,6 +188,8 @@ report_hint_memory_full(const QcError *err)
 	else
 		snprintf(hint, sizeof(hint), "Raise \"%s\" from %d kB, for example to %lld kB, and restart the server.",
 				 name, *setting->kb, 2LL * *setting->kb);
+	if (is_state && qlog_ceiling.most_kb > qlog_ceiling.kb && strstr(err->text, "is too small") != NULL)
+		strlcat(hint, " A restart alone raises the default ceiling too, as far as this machine has room.", sizeof(hint));
 	return hint;
 }
 

@@ -52,4 +52,7 @@ extern void qlog_report_not_preloaded(void);
 /* Inside ereport(): add the hint for a server that had no slot for any of our `wanted` workers. */
 extern int	qlog_hint_workers(int wanted);
 
+/* In the error of a start with too little state memory, these words precede the kB that the hint names. */
+#define QLOG_NEED_WORDS "; their work needs up to "
+
 #endif							/* QLOG_BASE_REPORT_H */

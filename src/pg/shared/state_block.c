@@ -14,6 +14,9 @@
 #include "pg/base/ceiling.h"
 #include "pg/base/settings.h"
 
+#include "core/dir/io_posix.h"
+#include "core/dir/memory_need.h"
+
 #define DEDUP_KB_MIN	1024	/* at which the ring has ample room for the dedup ids of an entry */
 
 /* Generous estimates of what the segment has for each buffer, process and lock, and for all else. */
@@ -21,6 +24,9 @@
 #define PROCESS_BYTES	((Size) 48 * 1024)
 #define LOCK_BYTES		((Size) 512)
 #define OTHER_BYTES		((Size) 48 * 1024 * 1024)
+
+/* Under strict overcommit or ulimit -v, a raised ceiling must leave so much for the server's processes. */
+#define SPARE_BYTES		((Size) 512 * 1024 * 1024)
 
 /* A process that is not forked would not inherit the mapping. */
 #if defined(MAP_NORESERVE) && !defined(EXEC_BACKEND)
@@ -100,6 +106,41 @@ qlog_state_block_request(uint32 waiters)
 	return is_apart ? 0 : size;
 }
 
+static uint64
+block_noted_need_kb(void)
+{
+	QcIoPosix	directory;
+	uint64		kb;
+
+	if (qc_io_posix_open(&directory, qlog_directory()) != 0)
+		return 0;
+	kb = qc_memory_need_read(&directory.io);
+	qc_io_posix_close(&directory);
+	return kb;
+}
+
+/* Raise a default ceiling towards the noted need, as far as the machine has room. */
+static void
+block_raise_ceiling(uint32 waiters)
+{
+	uint64		need_kb = block_noted_need_kb();
+	int			kb = (int) Min(need_kb, (uint64) qlog_ceiling.most_kb);
+
+	if (kb <= qlog_ceiling.kb)
+		return;
+	if (!CAN_BE_APART || !block_can_map(block_size(waiters, kb) + SPARE_BYTES, APART_FLAGS))
+	{
+		qlog_ceiling.most_kb = qlog_ceiling.kb;
+		return;
+	}
+	ereport(LOG,
+			(errmsg("qlog: the state memory may grow to %d MB instead of %d MB, for the work that waits", kb / 1024, qlog_ceiling.kb / 1024),
+			 errhint("Set \"qlog.max_state_memory\" to let it grow further.")));
+	qlog_ceiling.kb = kb;
+	qlog_ceiling.obstacle = NULL;
+	is_apart = true;
+}
+
 void *
 qlog_state_block_attach(uint32 waiters)
 {
@@ -108,6 +149,7 @@ qlog_state_block_attach(uint32 waiters)
 	/* After a crash, the postmaster still has the old state. */
 	if (mapping != NULL)
 		(void) munmap(mapping, mapping_size);
+	block_raise_ceiling(waiters);
 	if (!is_apart)
 		return (void *) CACHELINEALIGN(ShmemInitStruct("qlog state", block_size(waiters, qlog_ceiling.kb), &found));
 	mapping_size = block_size(waiters, qlog_ceiling.kb);

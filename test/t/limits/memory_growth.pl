@@ -115,7 +115,7 @@ $x->sql('select qlog_checkpoint()');
 $x->kill9_everything;
 $x->append_conf('postgresql.conf', 'qlog.max_state_memory = 5MB');
 $x->start;
-like(error_of($x, $delayed), qr/last ran with 24576 kB.*Set "qlog.max_state_memory" back/s, 'a start with a low ceiling names one that is enough');
+like(error_of($x, $delayed), qr/last ran with 24576 kB.*Set "qlog.max_state_memory" to at least \d+MB/s, 'a start with a low ceiling names one that is enough');
 restart_with($x, 'qlog.max_state_memory = 24MB');
 is($x->sql($delayed), 14_999, 'nothing is lost');
 
