@@ -122,7 +122,9 @@ typedef struct QcDedups
 	int64_t		offset;			/* from the monotonic clock now, if there are steps */
 
 	uint64_t	filter;			/* byte offset in the block */
-	uint32_t	filter_blocks;
+	uint32_t	filter_small;	/* its blocks while there are few ids */
+	uint32_t	filter_room;	/* ... and from then on */
+	uint32_t	filter_blocks;	/* one of these two; changes under the state lock */
 	uint32_t	filter_next;	/* the block at which a refresh goes on; filter_blocks = none */
 	uint64_t	filter_ids;		/* entered since the last refresh began, or found by it */
 
