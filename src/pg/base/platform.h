@@ -13,4 +13,7 @@ extern bool qlog_syncfs_reliable(int fd);
 /* Let this process keep about so many freed bytes, so that it need not fault their pages in again. */
 extern void qlog_keep_memory(size_t bytes);
 
+/* Return the pages of freed memory to the kernel. This works only with glibc. */
+extern void qlog_trim_memory(void);
+
 #endif							/* QLOG_BASE_PLATFORM_H */
