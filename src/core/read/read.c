@@ -32,6 +32,16 @@ read_release(QcReadCache *cache, void *buffer)
 }
 
 void
+qc_read_shrink(QcReadCache *cache)
+{
+	read_release(cache, cache->record);
+	read_release(cache, cache->raw);
+	cache->record = cache->raw = NULL;
+	cache->record_cap = cache->raw_cap = 0;
+	cache->file = cache->ahead.file = 0;
+}
+
+void
 qc_read_end(QcReadCache *cache)
 {
 	read_release(cache, cache->record);

@@ -75,6 +75,9 @@ typedef struct QcReadCache
 extern void qc_read_init(QcReadCache *cache, QcFiles *files, QcAlloc alloc,
 						 void (*release) (void *context, void *buffer), void *alloc_context);
 
+/* Release the buffers of records, and keep the indexes. */
+extern void qc_read_shrink(QcReadCache *cache);
+
 /* Release all buffers. The cache is then empty and may be used again. */
 extern void qc_read_end(QcReadCache *cache);
 

@@ -35,7 +35,8 @@ extern void qlog_locate(QcPartition *partition, uint64 position, uint32 attempt,
 extern void qlog_fetch_cache(QcReadCache *made);
 
 /*
- * Read a message; its pointers are valid until the next call. No lock may be held. Raises XX001,
+ * Read a message; its pointers are valid until the next call or the end of the transaction.
+ * No lock may be held. Raises XX001,
  * with file and offset, if the record is damaged. Raises 40001 if the message is gone, which
  * cannot happen to one that this transaction holds.
  */
@@ -44,6 +45,12 @@ extern void qlog_fetch(const QlogLocation *loc, QcMessage *message, int64 *creat
 /* Like qlog_fetch(), but errors are returned. QC_NOTFOUND means that the message is gone. */
 extern QcStatus qlog_fetch_try(const QlogLocation *loc, QcMessage *message, int64 *created_at,
 							   QcError *err);
+
+/* Return the bytes of the messages that were read since the last call. */
+extern uint64 qlog_fetch_take_bytes(void);
+
+/* Free the buffers of the records that were read. */
+extern void qlog_fetch_give_back(void);
 
 /* Return the seq of the entry that wrote the message that was read last. */
 extern uint64 qlog_fetch_seq(void);

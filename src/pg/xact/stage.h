@@ -476,4 +476,10 @@ extern void qlog_stage_release_claims(QcRef kept);
 /* End of the transaction: forget everything and give the memory back. */
 extern void qlog_stage_reset(void);
 
+/* Estimate the bytes that were staged by the transactions that have ended since the last call. */
+extern uint64 qlog_stage_take_bytes(void);
+
+/* After a reset, also free the chunks that it keeps for the next transaction. */
+extern void qlog_stage_give_back(void);
+
 #endif							/* QLOG_XACT_STAGE_H */

@@ -23,7 +23,10 @@ sub faults_after_pops
 
 $node->sql("select count(queue_push('q', to_json(repeat('x', 4000)))) from generate_series(1, 100);\n" x 25);
 my $before = faults_after_pops(5);
-my $faults = (faults_after_pops(20) - $before) / 20;
+my @totals = ($before, map { faults_after_pops(1) } 1 .. 20);
+
+# The median counts, because the backend returns its memory if the machine stalls for a second.
+my $faults = (sort { $a <=> $b } map { $totals[$_] - $totals[ $_ - 1 ] } 1 .. 20)[10];
 
 note "$faults page faults per pop";
 cmp_ok($faults, '<', 20, 'a pop touches few new pages');
