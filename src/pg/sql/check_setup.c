@@ -49,6 +49,7 @@
 #include "pg/shared/registry.h"
 #include "pg/shared/shmem.h"
 #include "pg/sql/citus_setup.h"
+#include "pg/sql/memory_fit.h"
 
 PG_FUNCTION_INFO_V1(qlog_check_setup);
 
@@ -264,6 +265,15 @@ check_memory_growth(void)
 		return VERDICT_OK(psprintf("The state memory grows with waiting work, from %d MB up to %d MB.", qlog_state_memory / 1024, qlog_ceiling.kb / 1024));
 	return VERDICT_OK(psprintf("The state memory stays at %d MB, because %s. A higher qlog.max_state_memory lets it grow.",
 							   qlog_state_memory / 1024, qlog_ceiling.obstacle));
+}
+
+static Verdict
+check_memory_fit(void)
+{
+	Verdict		verdict;
+
+	verdict.status = qlog_memory_fit_check(&verdict.detail, &verdict.hint);
+	return verdict;
 }
 
 static Verdict
@@ -735,6 +745,7 @@ static const Check checks[] = {
 	{"worker_slots", check_worker_slots},
 	{"memory", check_memory},
 	{"memory_growth", check_memory_growth},
+	{"memory_fit", check_memory_fit},
 	{"limits", check_limits},
 	{"damage", check_damage},
 	{"durability", check_durability},
