@@ -17,7 +17,7 @@ from measure import RESULTS
 from stream import HANDLERS
 
 TOP = Path(__file__).resolve().parents[2]
-PAGES = ("README.md", "doc/benchmarks.md")
+PAGES = ("README.md", "doc/benchmarks.md", "doc/operations/memory.md")
 CLIENTS = {1: "1 client", 16: "16 clients", 64: "64 clients"}
 
 # The label of a row, the comparison that has its figures, and our side in it.
@@ -181,6 +181,12 @@ def tenants_block() -> str:
     return table(["figure", "qlog"], rows) + f"\n\n{origin('tenants')}"
 
 
+def footprint_block() -> str:
+    sides = RESULTS["footprint"]
+    rows = ([name, f"{sides['table'][name]:.0f}", f"{mb:.0f}"] for name, mb in sides["qlog"].items())
+    return table([f"MB of a whole PostgreSQL {SETUPS['footprint']['postgres']}", "a table", "qlog"], rows)
+
+
 def waiting_block() -> str:
     rows = ([name, f"{of['count']:,}", rounded(of["fresh"]), rounded(of["purge"]), rounded(of["start"])] for name, of in RESULTS["waiting"].items())
     head = ["waiting work", "number", "fresh jobs a second vs. an empty server", "longest pop during a purge, ms", "from a kill to the first pop, s"]
@@ -318,6 +324,8 @@ def main(directory: str) -> None:
             texts["tenants"] = tenants_block()
         if "waiting" in RESULTS:
             texts["waiting"] = waiting_block()
+        if "footprint" in RESULTS:
+            texts["footprint"] = footprint_block()
         if "sections" in RESULTS:
             texts["ceilings"] = ceilings_block()
         if SETUPS.keys() & NEIGHBOURS.keys():
