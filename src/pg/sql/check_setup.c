@@ -49,6 +49,7 @@
 #include "pg/shared/registry.h"
 #include "pg/shared/shmem.h"
 #include "pg/sql/citus_setup.h"
+#include "pg/table/table_dump.h"
 #include "pg/sql/memory_fit.h"
 
 PG_FUNCTION_INFO_V1(qlog_check_setup);
@@ -679,6 +680,20 @@ check_moved_queues(void)
 }
 
 static Verdict
+check_dump_tables(void)
+{
+	const char *rivals;
+
+	if (!setup_queues_loaded())
+		return VERDICT_SKIPPED("The queues are not loaded.");
+	rivals = qlog_table_describe_rivals();
+	if (rivals == NULL)
+		return VERDICT_OK("No queue has several tables that bring its messages into a dump.");
+	return VERDICT_WARNING(rivals,
+						   "With pg_dump --include-foreign-data, leave out the other tables with --exclude-table-data, or a restore may double messages.");
+}
+
+static Verdict
 check_views(void)
 {
 	const char *names = qlog_lending_views();
@@ -760,6 +775,7 @@ static const Check checks[] = {
 	{"views", check_views},
 	{"owners", check_owners},
 	{"schemas", check_schemas},
+	{"dump_tables", check_dump_tables},
 	{"citus", check_citus}
 };
 

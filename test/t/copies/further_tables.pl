@@ -65,7 +65,9 @@ my $twice = 'the dump has the messages of queue "charges" more than once';
 
 sub skipped { my ($table) = @_; return "rows of table public.$table are skipped, because $twice" }
 
+sub setup_check { return $node->sql(q{select status, detail from qlog_check_setup() where name = 'dump_tables'}) }
 
+like(setup_check(), qr/^ok/, 'one table passes the check');
 
 subtest 'the tables of a role that may not read the queue' => sub {
 	add_table('a_all', 'web', undef, 'queue text, payload json');
@@ -79,6 +81,8 @@ subtest 'the tables of a role that may not read the queue' => sub {
 		'the dump names each');
 	is_deeply($restored, [ skipped('z_whole') ], 'the restore skips the one with all columns');
 	is((dump_and_restore('--exclude-table-data=m_charges'))[2]{charges}, $once, 'which serves alone too');
+	is(setup_check(), 'warning|Queue "charges" has the tables public.m_charges, public.a_all, public.a_load, public.z_whole; dump only public.m_charges.',
+		'the check says which to dump');
 	is($node->sql('set row_security = off; select count(*) from z_whole'), 4, 'a query still reads such a table');
 	$node->sql('drop foreign table a_all, a_load, a_unfit, z_whole');
 };
@@ -184,6 +188,7 @@ subtest 'a queue that pgmq dumps' => sub {
 	is_deeply((dump_and_restore())[0], [ $twice =~ s/charges/sent/r ], "the owner's table gives a warning");
 	add_table('z_whole', 'current_user', 'sent', $whole);
 	is((dump_and_restore())[2]{sent}, 1, 'and the restore skips such tables');
+	like(setup_check(), qr/dump only pgmq._dumped_messages/, 'the check names the table of pgmq');
 };
 $node->stop;
 
