@@ -136,6 +136,8 @@ qlog_entry_credit(QcPlan *plan, QcError *err)
 	qlog_prefault_state((uint64) plan->neffects + plan->needs.nindex + plan->needs.nside_items + plan->needs.nflights);
 	if (plan->ndedups > 0)
 		qlog_prefault_dedups(plan->ndedups);
+	if (plan->needs.nside_items > 0)
+		qlog_prefault_side_items(plan->needs.nside_items);
 	for (;;)
 	{
 		QcLack		lack;

@@ -27,6 +27,9 @@ extern void qlog_prefault_all(void);
 /* Prepare for a hold that enters so many dedup ids into their ring. */
 extern void qlog_prefault_dedups(uint32 ids);
 
+/* Prepare for a hold that adds so many delayed messages or dead letters. */
+extern void qlog_prefault_side_items(uint32 items);
+
 /* Can a hold visit so many objects without a call of qlog_prefault_state? */
 extern bool qlog_prefault_done(uint64 objects);
 

@@ -27,6 +27,10 @@ cmp_ok(shared_mb(), '<', 70, 'the first dedup ids on disk take a small filter');
 $node->sql(q{select count(queue_push('ids', '1', null, n::text)) from generate_series(1, 160000, 100) n});
 is($node->sql(q{select depth from qlog_stat_queues where queue = 'ids'}), 160_000, 'which lets no duplicate pass');
 
+$node->lock_holds;
+$node->sql(q{select count(queue_push('later', '1', n, delay => '1 day')) from generate_series(1, 500) n});
+cmp_ok(max(map { $_->{faults} } grep { $_->{caller} =~ /qlog_entry/ } $node->lock_holds), '<', 150, 'the first delays touch their table outside the lock');
+
 my $own_kb = q{select 'kB ' || substring(pg_read_file('/proc/self/status') from 'RssAnon:\s*(\d+)');};
 my $pop = q{select length(payload::text), queue_ack(lease_id) from queue_pop('q');};
 my $small = "select queue_push('q', '1'); $pop";
