@@ -81,7 +81,7 @@ _REFUSE_CODE = """
 
 
 def _configured_queues() -> set[str]:
-    """A process that only sends commands declares no queue for tasks, but its settings name them."""
+    """A sender of commands declares no queue for tasks, but its settings name them."""
     state = sys.modules.get("celery._state")
     names: set[str] = set()
 
