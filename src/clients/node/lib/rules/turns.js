@@ -48,7 +48,7 @@ class Turns {
   }
 
   /**
-   * Takes note of the running calls, and returns the suspect to ask for now.
+   * Takes note of the running calls, and returns the suspect to fetch next.
    * @param {number} now
    * @param {object[]} calls
    */

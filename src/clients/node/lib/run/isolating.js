@@ -31,7 +31,7 @@ class Isolator {
     this.#statements = statements;
   }
 
-  /** Returns the suspect to ask for now, unless an ordinary pop is due. */
+  /** Returns the suspect to fetch next, unless an ordinary pop is due. */
   nextWanted() {
     return this.#turns.isActive ? this.#turns.advance(monotonicMs(), this.#slots.calls) : undefined;
   }

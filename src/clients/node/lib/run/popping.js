@@ -237,7 +237,7 @@ class Popper {
    * none.
    * @param {Policy[]} policies
    * @param {string} wait
-   * @param {string | null} partition That of a suspect, which its release has put behind all others.
+   * @param {string | null} partition That of a suspect, which its release has put last in line.
    */
   async #pop(policies, wait, partition = null) {
     const { group, lease: leaseTime, fair, largeIntegers } = this.services.settings;

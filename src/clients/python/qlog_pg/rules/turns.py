@@ -48,7 +48,7 @@ class Turns:
         return bool(self._blockers) or now < self._others_until
 
     def advance(self, now: float, calls: Sequence[object]) -> Wanted | None:
-        """Take note of the running calls, and return the suspect to ask for now."""
+        """Take note of the running calls, and return the suspect to fetch next."""
         if self._clearing_since is not None:
             self._watch_clearing(now, calls, took=now - self._clearing_since)
         if now > self._ends_at:
