@@ -424,6 +424,12 @@ disk_name_to_blame(QlogDiskState state)
 
 bool		qlog_disk_has_refused = false;
 
+bool
+qlog_is_refused_push(int sqlstate, const char *message)
+{
+	return sqlstate == ERRCODE_DISK_FULL && message != NULL && strstr(message, QLOG_PUSH_REFUSED) != NULL;
+}
+
 /* Raise 53100 for a push, naming the file system that lacks room. */
 static void
 disk_refuse_push(QlogDiskState state)

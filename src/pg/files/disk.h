@@ -32,8 +32,11 @@ typedef enum QlogDiskState
 	QLOG_DISK_FULL				/* pieces of the reserve are gone */
 } QlogDiskState;
 
-/* The message with which qlog refuses a push. By this text, pg/sql/fail.h tells that error from others with 53100. */
+/* The message with which qlog refuses a push. Only this text tells that error from others with 53100. */
 #define QLOG_PUSH_REFUSED "could not push to a queue"
+
+/* Is this qlog's own refusal of a push for lack of disk space? The message may be NULL. */
+extern bool qlog_is_refused_push(int sqlstate, const char *message);
 
 /* Set with each such error, because a rollback cannot see its text. pg/xact/xact_leases.c clears and reads it. */
 extern bool qlog_disk_has_refused;

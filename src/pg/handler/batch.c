@@ -29,6 +29,7 @@
 #include "pg/base/row.h"
 #include "pg/base/settings.h"
 #include "pg/base/sqlstates.h"
+#include "pg/files/disk.h"
 #include "pg/handler/leftovers.h"
 #include "pg/handler/own_errors.h"
 #include "pg/message/columns.h"

@@ -31,12 +31,6 @@ PG_FUNCTION_INFO_V1(queue_fail);
 
 extern Datum queue_reject(PG_FUNCTION_ARGS);
 
-bool
-qlog_is_refused_push(int sqlstate, const char *message)
-{
-	return sqlstate == ERRCODE_DISK_FULL && message != NULL && strstr(message, QLOG_PUSH_REFUSED) != NULL;
-}
-
 /* Classify an error as if it had met a single message. */
 static QlogFault
 fail_classify(int sqlstate, const char *message)

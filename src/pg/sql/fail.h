@@ -26,9 +26,6 @@ typedef struct QlogFailed
 	bool		costs_attempt;
 } QlogFailed;
 
-/* Is this qlog's own refusal of a push for lack of disk space? The message may be NULL. */
-extern bool qlog_is_refused_push(int sqlstate, const char *message);
-
 /* Classify an error that so many messages of this queue have met together. `message` is its text, or NULL. */
 extern QlogFault qlog_fault_of(int sqlstate, const char *message, const QlogQueue *queue, uint32 nmessages);
 
