@@ -14,6 +14,7 @@
 #include "pg/catalog/acl.h"
 #include "pg/catalog/list.h"
 #include "pg/shared/gate.h"
+#include "pg/xact/ended.h"
 
 PG_FUNCTION_INFO_V1(qlog_jobs_send);
 PG_FUNCTION_INFO_V1(qlog_jobs_begin_adding);
@@ -55,7 +56,10 @@ qlog_jobs_send(PG_FUNCTION_ARGS)
 	 * The event has found no wait. Either the wait is still to come, or the job has ended and
 	 * deleted its records since store_event() looked at it. So look again. If the job is still
 	 * there, the second call finds our event and stores nothing. If not, upkeep removes the event.
+	 *
+	 * The records vanish a moment before the job's ack is settled, so wait for that first.
 	 */
+	qlog_ended_await();
 	again = qlog_jobs_call("store_event", 5, types, fcinfo->args).value;
 	return checked_answer_is(again, "over") || checked_answer_is(again, "unknown") ? again : answer;
 }
