@@ -8,7 +8,7 @@ use Test::More;
 
 my $work = QlogPauses->new;
 
-$work->round foreach 1 .. $ENV{QLOG_ROUNDS} // 12;
+$work->round foreach 1 .. $ENV{QLOG_ROUNDS} // 25;
 $work->lock_order_ok;
 $work->messages_ok;
 $work->node->stop;
