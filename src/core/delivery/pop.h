@@ -63,7 +63,6 @@ typedef struct QcPopRequest
 	bool		in_order;		/* even in a partition without order, nothing overtakes */
 	bool		look;			/* nothing will be taken: the order of the ready list stays */
 	bool		only_new;		/* while other messages go first, take no retry after a conflict */
-	bool		reunites;		/* a failed batch may come together once more (reunion.h) */
 
 	/*
 	 * If a slice or max_bytes has cut `batch`: all messages that the pop still wants.

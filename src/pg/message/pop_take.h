@@ -54,7 +54,6 @@ typedef struct Pop
 	uint32		max_partitions;
 	uint32		per_partition;	/* messages; at most `batch` */
 	bool		in_order;		/* see QcPopRequest */
-	bool		reunites;		/* likewise */
 	uint64		max_bytes;		/* of payloads and headers; 0 = no limit */
 	uint32		returning;		/* see qc_pop_allowance */
 

@@ -131,7 +131,7 @@ qlog_pgmq_picks(const PgmqQueue *queue, PgmqOrder order, uint32 wanted)
 {
 	PgmqPicks	plan = {.tries = 1};
 	uint64		ids[PGMQ_PICKS_MAX];
-	QcPopRequest request = {.batch = 1, .look = true, .in_order = order != PGMQ_BY_ID, .reunites = true};
+	QcPopRequest request = {.batch = 1, .look = true, .in_order = order != PGMQ_BY_ID};
 	QlogPassing passing = {0};
 	uint64		seq;
 

@@ -10,8 +10,7 @@
  * So does a grouped read if a delay has put a group out of order (displaced.h).
  *
  * With a retry limit, a bad message must not use up the reads of others. So a *suspect* is returned without them: a
- * message whose batch has failed, or that comes again for the last time. Only after its first failure, a batch comes
- * together once more (core/delivery/reunion.h).
+ * message whose batch has failed, or that comes again for the last time.
  */
 #include "postgres.h"
 
@@ -41,10 +40,6 @@
 #include "pg/shared/shmem.h"
 #include "pg/shared/wait.h"
 #include "pg/sql/pop_read.h"
-
-#include "core/delivery/flight.h"
-#include "core/delivery/reunion.h"
-#include "core/state/walk.h"
 
 #define BATCH_MAX		1000	/* messages of one pop */
 #define NAMED_MAX		100		/* the same, if it names them */
@@ -85,7 +80,6 @@ typedef struct Taken
 	bool		plain;			/* as in QlogRowRef */
 	bool		is_last_read;	/* that the retry limit allows, and not the first */
 	bool		from_failed_batch;
-	bool		reunites;		/* it may come with others of that kind */
 	uint8		id[QC_ID_SIZE];
 	uint64		lease;
 	QlogLocation loc;
@@ -142,7 +136,6 @@ read_note(void *context, const QlogLocation *loc, const QcMessage *message, int6
 	taken->lease = read->pop.lease;
 	taken->loc = *loc;
 	taken->is_last_read = taken->from_failed_batch = false;
-	taken->reunites = false;
 	taken->round = 0;
 	taken->number = taken->rank = qc_id_number(message->id);
 	if (taken->fate == FATE_SKIPPED)
@@ -185,9 +178,7 @@ read_mark_suspects(Read *read, uint32 from)
 {
 	int64		limit = read->queue.queue.options.value[QC_OPT_RETRY_LIMIT];
 	const QcLease *lease;
-	const QcFlight *first;
 	bool		from_failed_batch;
-	bool		reunites;
 
 	if (limit < 0)
 		return;
@@ -195,16 +186,13 @@ read_mark_suspects(Read *read, uint32 from)
 	/* A pop does not mix the parts of a failed batch with other messages. */
 	qlog_lock_state_shared();
 	lease = qc_lease_by_id(qlog_state, read->pop.lease);
-	first = lease != NULL ? QC_AT(qlog_state, QcFlight, lease->flights.head) : NULL;
-	from_failed_batch = first != NULL && first->alone != 0;
-	reunites = first != NULL && qc_reunion_is_due(&read->queue.queue.options, first);
+	from_failed_batch = lease != NULL && lease->flights.head != 0 && QC_AT(qlog_state, QcFlight, lease->flights.head)->alone != 0;
 	qlog_unlock_state();
 
 	/* The core sees no batch in a read of several leases, or in one whose leases set_vt has ended. */
 	for (Taken *taken = read->taken + from; taken < read->taken + read->ntaken; taken++)
 	{
 		taken->from_failed_batch = from_failed_batch;
-		taken->reunites = reunites;
 		taken->is_last_read = taken->loc.attempt > Max(limit, 1);
 		read->has_suspect |= read_is_suspect(taken);
 	}
@@ -225,8 +213,7 @@ read_pop(Read *read, const PopName *partition, const uint64_t *positions, uint32
 		.name = read->queue.name, .queue = &read->queue.queue, .waiter = qlog_waiter(0),.group.text = "",
 		.lease_us = Max(QC_SECOND, Min(read->vt_us, qc_option_info(QC_OPT_LEASE)->max)), .in_order = read->order != PGMQ_BY_ID,
 		.batch = batch, .max_partitions = partition != NULL ? 1 : batch, .per_partition = Min(per_partition, batch),
-		.by_partition = partition != NULL, .positions = positions, .npositions = npositions, .returning = read->ntaken - read->found,
-		.reunites = true
+		.by_partition = partition != NULL, .positions = positions, .npositions = npositions, .returning = read->ntaken - read->found
 	};
 	if (partition != NULL)
 		pop->partition = (QlogName) {partition->text, partition->len};
@@ -432,7 +419,7 @@ read_take(Read *read)
 }
 
 /*
- * If the lowest number is a suspect's, keep only that one, or its part of a batch that comes in halves or together. Otherwise keep
+ * If the lowest number is a suspect's, keep only that one, or its part of a batch that comes in halves. Otherwise keep
  * the messages before the first suspect. Either way, no message overtakes another.
  */
 static void
@@ -449,44 +436,10 @@ read_isolate_suspect(Read *read)
 	{
 		bool		is_same_part = first->from_failed_batch && taken->lease == first->lease && !first->is_last_read && !taken->is_last_read;
 
-		/* A read takes a lease for each group, so a reunion may have several. */
-		if (first->reunites && taken->reunites)
-			continue;
 		if (taken->fate != FATE_SKIPPED && taken->number > first->number && !is_same_part && (read_is_suspect(first) || read_is_suspect(taken)))
 			cut = Min(cut, taken->number);
 	}
 	read_skip_from(read, 0, read->ntaken, cut);
-}
-
-/* The read returns several messages. If that is their reunion, note it in their flights. Takes the state lock. */
-static void
-read_note_reunion(const Read *read)
-{
-	qlog_lock_state();
-	for (uint32 i = 0; i < read->ntaken; i++)
-	{
-		const Taken *taken = &read->taken[i];
-		const QcLease *lease;
-		const QcPartition *partition;
-		QcCursor   *cursor;
-		QcFlight   *flight;
-
-		if (i > 0 && i % QC_WALK_SLICE == 0)
-			qlog_next_slice();
-		if (taken->fate == FATE_SKIPPED || !taken->reunites)
-			continue;
-
-		/* A seek or a drop may have taken the message from its lease. */
-		lease = qc_lease_by_id(qlog_state, taken->lease);
-		partition = qc_resident_by_id(qlog_state, taken->loc.partition);
-		if (lease == NULL || partition == NULL)
-			continue;
-		cursor = qc_cursor_of(qlog_state, partition, QC_AT(qlog_state, QcGroup, lease->group));
-		flight = cursor != NULL ? qc_cursor_flight(qlog_state, cursor, taken->loc.position) : NULL;
-		if (flight != NULL && flight->lease == QC_REF(qlog_state, lease))
-			qc_reunion_note(flight);
-	}
-	qlog_unlock_state();
 }
 
 /* Hand back the skipped ones among the n messages of one lease. They do not count as read. */
@@ -630,8 +583,6 @@ read_once(FunctionCallInfo fcinfo, Read read)
 		read_take(&read);
 	if (read.has_suspect)
 		read_isolate_suspect(&read);
-	if (read.has_suspect && read.found > 1)
-		read_note_reunion(&read);
 	read_settle(&read);
 	read_sort(&read);
 	for (Taken *taken = read.taken; taken < read.taken + read.ntaken; taken++)
