@@ -23,6 +23,9 @@ sub is_repeated
 	my @in_packages = map { ("src/clients/python/tests/$_", "src/clients/node/test/$_") } $text =~ /\b(\w+\.py|\w+\.test\.js)\b/g;
 	my @folders = map { dirname($_) } $text =~ m{\b(test/clients/\w+/[\w.]+)}g;
 
+	# A test may also name a whole folder of programs.
+	push @folders, $text =~ m{\b(test/clients/\w+)"}g;
+
 	# QlogDjango names the programs of these tests.
 	push @folders, 'test/clients/jobs/django' if $text =~ /QlogDjango/;
 	foreach my $path ("test/t/$test.pl", grep { -e "$tree/$_" } @in_packages, @folders)

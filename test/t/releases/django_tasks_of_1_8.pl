@@ -11,6 +11,7 @@ use QlogReleasedClients;
 use Test::More;
 
 released_tests_ok('1.8', qw(
-	jobs/542_jobs_packages jobs/543_django_tasks clients/965_endings clients/998_push_statements));
+	jobs/542_jobs_packages jobs/543_django_tasks clients/965_endings clients/998_push_statements
+	clients/limits_over_all_consumers clients/server_conflicts));
 
 done_testing();
