@@ -1,6 +1,7 @@
 """Real workers, through their features and their troubles."""
 import os
 import signal
+import threading
 import uuid
 
 import psycopg
@@ -8,6 +9,8 @@ import pytest
 from celery import chord, group
 from conftest import PATIENCE, Shop, direct_url, slow, until
 from kombu import Queue
+from kombu.asynchronous import Hub
+from qlog_pg.celery.loop import Loop
 
 PONG = {"w@test": {"ok": "pong"}}
 CONTROL_QUEUES = "SELECT queue FROM qlog.qlog_queues WHERE queue LIKE '%QUEUE.pidbox'"
@@ -163,3 +166,29 @@ def test_no_task_runs_twice_through_a_restart(shop: Shop) -> None:
         (shop.folder / name).touch()
     until(lambda: shop.states() == [])
     assert (shop.runs(), shop.ping()) == (["ends_after", "ends_during", "new", "prefetched"], [PONG])
+
+
+def test_two_threads_hear_one_ring() -> None:
+    """The workers that celery.contrib.testing starts in one process all poll the same hub."""
+    def hear_in_another_thread() -> None:
+        thread = threading.Thread(target=on_bell, daemon=True)
+        thread.start()
+        thread.join(PATIENCE)
+        assert not thread.is_alive()
+
+    def deliver() -> bool:
+        steps.append("begin")
+        if len(steps) == 1:
+            hear_in_another_thread()
+        steps.append("end")
+        return False
+
+    steps: list[str] = []
+    hub, loop = Hub(), Loop(deliver, lambda: False)
+    loop.attach(hub)
+    ((on_bell, _),) = hub.readers.values()
+    loop.wake()
+    for _ in range(2):
+        hear_in_another_thread()
+    loop.detach()
+    assert steps == ["begin", "end"] * 2

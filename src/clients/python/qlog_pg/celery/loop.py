@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import math
 import os
 import socket
+import threading
 import time
 from typing import Any, Callable
 
@@ -19,6 +21,7 @@ class Loop:
         self._copies: dict[int, int] = {}  # of those sockets, for the hub
         self._hub: Any = None
         self._is_awake = False
+        self._turning = threading.RLock()
         self._active_at = 0.0
         self._timer_at = math.inf
         self._drain_ends_at = math.inf
@@ -26,7 +29,8 @@ class Loop:
     def attach(self, hub: Any) -> None:
         self._hub = hub
         self._bell, self._ringer = socket.socketpair()  # The bell is readable while we are awake.
-        hub.add_reader(self._bell, self._turn)
+        self._bell.setblocking(False)
+        hub.add_reader(self._bell, self._on_bell)
 
     def detach(self) -> None:
         if self._hub is not None:
@@ -65,12 +69,21 @@ class Loop:
             return 0.5
         return min(0.002 + (time.monotonic() - self._active_at) / 8, 0.5)
 
+    def _on_bell(self) -> None:
+        """Workers that a test starts in one process share the hub, so each thread hears this."""
+        if self._turning.acquire(timeout=0.01):
+            try:
+                self._turn()
+            finally:
+                self._turning.release()
+
     def _turn(self) -> None:
         """Deliver only once, so that the hub sends each ack before a solo pool's next task."""
         if self._deliver():
             self._active_at = time.monotonic()
             return
-        self._bell.recv(1)
+        with contextlib.suppress(BlockingIOError):  # Another thread has heard the same ring.
+            self._bell.recv(1)
         self._is_awake = False
         seconds = self._patience()
         due = time.monotonic() + seconds
