@@ -129,6 +129,31 @@ def test_a_superuser_calls_no_namesake(shop: Shop) -> None:
         shop.sql(f"DROP FUNCTION {', '.join(namesakes)}")
 
 
+def test_a_superuser_puts_the_catalog_first(shop: Shop) -> None:
+    """The options stand for settings that the owner of the database has made."""
+    shop.sql("""CREATE SCHEMA QUEUE; CREATE SEQUENCE QUEUE.calls;
+                CREATE FUNCTION QUEUE.current_database() RETURNS name LANGUAGE sql AS $$SELECT nextval('QUEUE.calls')::name$$;
+                CREATE DOMAIN QUEUE.text AS text CHECK (nextval('QUEUE.calls') > 0)""")
+    shop.configure(broker_url=direct_url(ADMIN["user"], options=f"-csearch_path={shop.queue},pg_catalog"))
+    worker = shop.worker("solo")
+    shop.send("note", "a")
+    until(lambda: shop.runs() == ["a"] and shop.states() == [])
+    assert (len(shop.ping()), shop.sql("SELECT is_called FROM QUEUE.calls")) == (1, [(False,)])
+    worker.kill()  # It would make the table again for the next test.
+    worker.wait()
+
+
+@pytest.mark.parametrize("addition", [NOTE_CALLER, "ALTER TABLE qlog_celery.binding ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY"],
+                         ids=["trigger", "policies"])
+def test_a_superuser_runs_no_code_under_an_assumed_role(shop: Shop, addition: str) -> None:
+    shop.configure(broker_url=direct_url(ADMIN["user"], options="-crole=app", application_name=shop.queue))
+    shop.send("note", "makes the table and the queue")
+    assert shop.sql("SELECT owner::text FROM qlog.qlog_queues WHERE queue = 'QUEUE'") == [("app",)]
+    shop.sql(f"SET ROLE app; {addition}; RESET ROLE")
+    with pytest.raises(psycopg.errors.InvalidTableDefinition, match="could run code of its owner"):
+        shop.app.control.ping(timeout=0.1)
+
+
 def test_commands_before_the_first_start_take_nothing(shop: Shop, caplog: pytest.LogCaptureFixture) -> None:
     for role in (ADMIN["user"], shop.queue, "app"):
         become(shop, role)

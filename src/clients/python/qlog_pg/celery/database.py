@@ -28,6 +28,13 @@ _DEFAULTS = {
     "client_encoding": "UTF8",
 }
 
+# The owner of a database can give it a search path in which namesakes come before pg_catalog.
+_LOGIN = """
+    SELECT rolsuper, pg_catalog.current_setting('search_path') FROM pg_catalog.pg_roles
+    WHERE rolname OPERATOR(pg_catalog.=) session_user"""
+_CATALOG_FIRST = """SELECT pg_catalog.set_config('search_path',
+    pg_catalog.concat('pg_catalog, ', pg_catalog.current_setting('search_path')), true)"""
+
 
 class Unavailable(Exception):
     """A statement on one of our own connections has failed, and may succeed later.
@@ -58,6 +65,18 @@ def _names_in(given: dict[str, Any]) -> tuple[str, str]:
     return known.get("dbname", role if defaults else ""), role
 
 
+def _execute(
+    db: psycopg.Connection[Any], guard: str | None, sql: str, values: dict[str, object]
+) -> list[Any]:
+    if guard:
+        db.execute(f"BEGIN; {guard}")
+    cursor = db.execute(sql, values)
+    rows = [] if cursor.rownumber is None else cursor.fetchall()
+    if guard:
+        db.commit()
+    return rows
+
+
 class Database:
     """A pool that all of Kombu's connections in a process share. Any thread may use it."""
 
@@ -69,6 +88,7 @@ class Database:
         # A pooler may use other names than the URL. Our first connection corrects them.
         self.name, self.role = _names_in(given)
         self._has_connected = False
+        self._path_guard: str | None = None
 
         # By process id, because a forked child must neither use nor close those of its parent.
         self._idle: dict[int, list[psycopg.Connection[Any]]] = defaultdict(list)
@@ -84,8 +104,11 @@ class Database:
                 return db
             db.close()  # All that a server says to an idle connection is that it has ended.
         db = psycopg.connect(autocommit=True, prepare_threshold=None, **self._parameters)
+        ((is_superuser, path),) = db.execute(_LOGIN)
+        if is_superuser and "pg_catalog" in path.lower():  # A path without it has it first.
+            self._path_guard = _CATALOG_FIRST
         sql = f"SELECT current_database(), current_user, * FROM ({FIND}) AS found"
-        found = db.execute(sql).fetchone()
+        found = next(iter(_execute(db, self._path_guard, sql, {})), None)
         if found is None:
             db.close()
             raise RuntimeError(f"the broker's database lacks qlog; as a superuser: {CREATE_QLOG}")
@@ -106,16 +129,11 @@ class Database:
         return self.run_after(None, sql, values)
 
     def run_after(self, guard: str | None, sql: str, values: dict[str, object]) -> list[Any]:
-        """Like run(). The statements of `guard` come first in the same transaction."""
+        """Like run(). `guard` comes first in the same transaction, and sets the search path."""
         try:
             db = self.take()
             try:
-                if guard:
-                    db.execute(f"BEGIN; {guard}")
-                cursor = db.execute(self.extension.qualify(sql), values)
-                rows = [] if cursor.rownumber is None else cursor.fetchall()
-                if guard:
-                    db.commit()
+                rows = _execute(db, guard or self._path_guard, self.extension.qualify(sql), values)
             except BaseException:
                 db.close()  # A task's time limit may have interrupted the statement.
                 raise

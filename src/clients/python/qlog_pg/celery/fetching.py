@@ -10,7 +10,7 @@ from typing import Any
 
 import psycopg
 
-from ..db.sql_text import text_array
+from ..db.sql_text import array_text, literal
 from .database import Database, Unavailable, any_readable, log
 from .leases import QUEUES_MAX, RELEASE, Delivery, Leases
 from .loop import Loop
@@ -111,7 +111,8 @@ class Fetcher:
         # The queues that one wait cannot name are polled.
         seconds = 2 if len(self.queues) <= QUEUES_MAX else 0.2
         seconds = max(min(seconds, self._loop.seconds_left()), 0.001)
-        arguments = f"{text_array(self.queues[:QUEUES_MAX])}, interval '{seconds:f} s'"
+        names = literal(array_text(self.queues[:QUEUES_MAX]))
+        arguments = f"{names}::pg_catalog.text[], interval '{seconds:f} s'"
         sql = f"CALL {self._database.extension.prefix}queue_wait({arguments})"
         db.pgconn.send_query(sql.encode())
 

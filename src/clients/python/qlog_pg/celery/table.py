@@ -40,7 +40,7 @@ _ACCESS = """
             AND has_table_privilege(c.oid, 'SELECT'),
         (SELECT min(rolname::text) FROM pg_roles
             WHERE oid IN (nspowner, relowner) AND oid NOT IN (SELECT oid FROM trusted)),
-        rolsuper AND EXISTS (
+        (SELECT rolsuper FROM pg_roles WHERE rolname = session_user) AND EXISTS (
             SELECT FROM pg_roles WHERE oid IN (nspowner, relowner) AND NOT rolsuper)
     FROM pg_roles
         LEFT JOIN pg_namespace n ON nspname = 'qlog_celery'
@@ -53,18 +53,22 @@ _CREATE = """
         PRIMARY KEY (exchange, queue, pattern))"""
 
 # This begins a superuser's transaction on another role's table. SET ROLE would be no protection,
-# because a trigger can undo it. The locks keep the schema and the table as they were checked.
+# because a trigger can undo it. So the login counts, whatever role a setting has given it.
+# The locks keep the schema and the table as they were checked.
 _REFUSE_CODE = """
     SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
     SET LOCAL search_path = pg_catalog;
-    DO $$ DECLARE locked oid; BEGIN
+    DO $$ DECLARE locked oid; assumed text := current_setting('role'); BEGIN
+        SET LOCAL ROLE NONE;
         SELECT oid INTO locked FROM pg_namespace WHERE nspname = 'qlog_celery' FOR SHARE;
         LOCK TABLE ONLY qlog_celery.binding IN SHARE UPDATE EXCLUSIVE MODE;
+        PERFORM set_config('role', assumed, true);
         PERFORM FROM pg_class c
         WHERE relnamespace = locked AND relname = 'binding' AND relkind = 'r' AND relchecks = 0
             AND '{text, text, text, timestamptz}'::regtype[] = ARRAY(
                 SELECT atttypid::regtype FROM pg_attribute
                 WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped ORDER BY attnum)
+            AND NOT row_security_active(c.oid)
             AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid)
             AND NOT EXISTS (SELECT FROM pg_rewrite WHERE ev_class = c.oid)
             AND NOT EXISTS (SELECT FROM pg_attrdef WHERE adrelid = c.oid)
@@ -100,7 +104,7 @@ class Access(NamedTuple):
     may_create: bool
     has_privileges: bool | None
     stranger: str | None  # an owner of the table or its schema who is not trusted
-    outranks_owner: bool  # The role is a superuser, and an owner is not.
+    outranks_owner: bool  # The login is a superuser, and an owner is not.
 
     @property
     def is_usable(self) -> bool:
@@ -122,7 +126,8 @@ class Access(NamedTuple):
         if self.stranger is not None:
             return (
                 f'qlog_celery.binding is not used, because the role "{self.stranger}" owns it or '
-                "its schema. Check its rows, triggers and grants. "
+                "its schema. If that is the application's role, connect as it or as a member of it. "
+                "Otherwise check the table's rows, triggers and grants. "
                 f"To give it to this role, run as a superuser: {take_over}"
             )
         if self.exists and not self.has_privileges:
