@@ -93,8 +93,9 @@ class QlogAdapter
   # Is raised in a job that the worker gives up. A plain rescue does not catch it.
   class Interrupted < Exception # rubocop:disable Lint/InheritException
     # qlog brings such a job back, so "retry_on Exception" would make two of it.
+    # Raising it here also skips after_discard.
     module Unhandled
-      def rescue_with_handler(error) = error.is_a?(Interrupted) ? nil : super
+      def rescue_with_handler(error) = error.is_a?(Interrupted) ? raise(error) : super
     end
 
     ActiveSupport.on_load(:active_job) { prepend Unhandled }
@@ -385,8 +386,8 @@ class QlogAdapter
 
     def reset
       @others_until = 0
-      @patience = PATIENCE
       @has_passed = false
+      @outlasting = [] # the threads that the last wait has not seen end
     end
 
     def for_others? = @has_passed || QlogAdapter.now < @others_until
@@ -394,7 +395,7 @@ class QlogAdapter
     # Returns the seconds for which to put a suspect off.
     def pass
       @has_passed = true
-      (@others_until - QlogAdapter.now).clamp(0, 1)
+      @outlasting.any? ? 1 : (@others_until - QlogAdapter.now).clamp(0, 1)
     end
 
     # Other jobs get one to three times as long as the block takes, so workers get out of step.
@@ -406,11 +407,24 @@ class QlogAdapter
 
     # The jobs that have overtaken a suspect must end before it starts, or it could kill them.
     def clear(threads)
-      return unless @has_passed && QlogAdapter.now >= @others_until
+      return unless wait_due?
 
-      deadline = QlogAdapter.now + @patience
+      deadline = begin_wait
       for_suspect { threads.each { |thread| thread.join([deadline - QlogAdapter.now, 0].max) } }
-      threads.any?(&:alive?) ? @patience *= 2 : reset
+      @outlasting = threads.select(&:alive?)
+      reset if @outlasting.empty?
+    end
+
+    private
+
+    # Beside a long job, another wait would be in vain.
+    def wait_due? = @has_passed && QlogAdapter.now >= @others_until && @outlasting.none?(&:alive?)
+
+    # Returns its deadline. The jobs that outlasted the last wait show how long this one must be.
+    def begin_wait
+      patience = @outlasting.empty? ? PATIENCE : 2 * (QlogAdapter.now - @wait_began)
+      @wait_began = QlogAdapter.now
+      @wait_began + patience
     end
   end
 

@@ -19,6 +19,7 @@ my $app = QlogRails->new('app/jobs/script.rb' => <<~'JOB', 'app/mailers/greeting
 	  retry_on QlogAdapter::Interrupted, wait: 0 # as "retry_on Exception" would
 	  retry_on IOError, wait: 0, attempts: 3
 	  discard_on KeyError
+	  try(:after_discard) { |job, error| job.note('discarded') if error.is_a?(QlogAdapter::Interrupted) }
 
 	  def perform(name, code = '')
 	    note(name)
@@ -210,6 +211,19 @@ case 'an interrupted job saves in its ensure block' => sub {
 	$db->value("select queue_delete('active_job.default', '{$ids[0], $ids[1]}'::uuid[])");
 	$node->wait_until(sub { 2 == grep { $app->output =~ /$_ failed/ } @ids }, 'both jobs to end');
 	ends_with('hold saved saved sleep', '');
+};
+
+case 'for a suspect, the worker waits only once for the same long job' => sub {
+	job('a', q{
+		waits, turns = 0, QlogAdapter::Turns.new
+		long = Thread.new { sleep }
+		long.define_singleton_method(:join) { |_| waits += 1 }
+		turns.pass
+		3.times { turns.clear([long]); sleep 0.01 }
+		note "waits=#{waits}"
+		long.kill.value
+		turns.clear([long]) while turns.for_others?});
+	ends_with('a waits=1', '');
 };
 
 case 'SIGTERM in a long job' => sub {
