@@ -190,7 +190,10 @@ sub restart
 sub lock_order_ok
 {
 	my ($self) = @_;
-	my %seen = map { $_ => 1 } slurp_file($self->{node}->logfile) =~ /^pauses: (.*)$/mg;
+
+	# A start has the state to itself until it opens the gate.
+	my $log = slurp_file($self->{node}->logfile) =~ s/qlog: starting release.*?qlog: ready after//gsr;
+	my %seen = map { $_ => 1 } $log =~ /^pauses: (.*)$/mg;
 	my @shared_in_sleep = map {/^sleeps with (\S+) shared$/} keys %seen;
 
 	ok($seen{'sleeps with QlogWalStall shared'}, 'the pauses have made processes sleep for their turn');
