@@ -54,6 +54,7 @@ sub released_tests_ok
 	# The release's examples come last, so that they replace today's.
 	system_or_bail('sh', '-ec', qq{
 		cd '$tree'
+		cp '$today/qlog.control' .
 		cp -n '$today/test/clients/schema.sql' test/clients
 		cp -r '$today/doc/clients/python' '$today/doc/clients/node' doc/clients
 		cp -r src/clients/* doc/clients
