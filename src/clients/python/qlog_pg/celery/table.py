@@ -126,8 +126,8 @@ class Access(NamedTuple):
         if self.stranger is not None:
             return (
                 f'qlog_celery.binding is not used, because the role "{self.stranger}" owns it or '
-                "its schema. If that is the application's role, connect as it or as a member of it. "
-                "Otherwise check the table's rows, triggers and grants. "
+                "its schema. If that is the application's role, connect as it or as a member of "
+                "it. Otherwise check the table's rows, triggers and grants. "
                 f"To give it to this role, run as a superuser: {take_over}"
             )
         if self.exists and not self.has_privileges:
