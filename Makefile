@@ -334,7 +334,7 @@ build/qlog_load: src/load/command.sh qlog.control
 move_modules = __init__ tools server state schemas replication unreplicated queues checks steps __main__
 build/qlog_move: $(move_modules:%=src/move/%.py) qlog.control
 	@mkdir -p $(@D)
-	sed '/^from \./d; s/@version@/$(version)/' $(filter %.py,$^) >$@
+	sed '/^from \..*($$/,/^)/d; /^from \./d; s/@version@/$(version)/' $(filter %.py,$^) >$@
 	chmod +x $@
 
 # The console is built in a copy, which keeps node_modules out of src. Its test installs from the cache, without a network.

@@ -61,7 +61,9 @@ class Parser(argparse.ArgumentParser):
 
 def parse_arguments() -> argparse.Namespace:
     parser = Parser(add_help=False, allow_abbrev=False)
-    parser.add_argument("command", choices=["check", "prepare", "switch", "back", "rehearse", "status"])
+    parser.add_argument(
+        "command", choices=["check", "prepare", "switch", "back", "rehearse", "status"]
+    )
     for name in SERVER_OPTIONS:
         parser.add_argument(f"--{name}", dest=name)
     for name in "keep-closed", "discard-green-messages", "accept-schema-changes":
@@ -77,12 +79,15 @@ def require_prepared(move: Move) -> None:
 
 
 def downtime(move: Move) -> str:
-    return f"{move.notes.setdefault('downtime_ended', time.time()) - move.notes['downtime_began']:.0f} s"
+    ended = move.notes.setdefault("downtime_ended", time.time())
+    return f"{ended - move.notes['downtime_began']:.0f} s"
 
 
 def check(move: Move) -> None:
     if "close_blue" in move.begun:
-        raise Failure("the switch has begun already", '"qlog_move status" shows how far it has come.')
+        raise Failure(
+            "the switch has begun already", '"qlog_move status" shows how far it has come.'
+        )
     if move.begun:
         require_prepared(move)
         check_before_downtime(move)
@@ -93,7 +98,9 @@ def check(move: Move) -> None:
 
 def prepare(move: Move) -> None:
     if "stop_blue" in move.done:
-        raise Failure("blue has been stopped already", '"qlog_move status" shows how far the switch has come.')
+        raise Failure(
+            "blue has been stopped already", '"qlog_move status" shows how far the switch has come.'
+        )
     if not move.begun:
         check_before_preparing(move)
 
@@ -116,11 +123,17 @@ def switch(move: Move, keeps_closed: bool) -> None:
     switch_while_closed(move)
     if "open_green" not in move.begun:
         if keeps_closed:
-            say('Green has everything, and is closed. Run "qlog_move switch" to open it, or "qlog_move back".')
+            say(
+                "Green has everything, and is closed. "
+                'Run "qlog_move switch" to open it, or "qlog_move back".'
+            )
             return
         require_blue_unchanged(move)
     run_steps(move, "open_green")
-    say(f"Green is open after a downtime of {downtime(move)}. Start the application on green, and leave blue stopped.")
+    say(
+        f"Green is open after a downtime of {downtime(move)}. "
+        "Start the application on green, and leave blue stopped."
+    )
 
 
 def rehearse(move: Move) -> None:
@@ -128,18 +141,29 @@ def rehearse(move: Move) -> None:
         check_rehearsal(move.blue)
         move.notes["is_rehearsal"] = True
     if "is_rehearsal" not in move.notes:
-        raise Failure("this directory belongs to a real move", "Rehearse in an empty directory, on other servers.")
+        raise Failure(
+            "this directory belongs to a real move",
+            "Rehearse in an empty directory, on other servers.",
+        )
     if "close_blue" not in move.begun:
         prepare(move)
     switch_while_closed(move)
-    say(f"The rehearsal has succeeded, with a downtime of {downtime(move)}. Green stays closed and runs no job. Delete both clusters.")
+    say(
+        f"The rehearsal has succeeded, with a downtime of {downtime(move)}. "
+        "Green stays closed and runs no job. Delete both clusters."
+    )
 
 
 def back(move: Move) -> None:
     if not move.begun:
-        raise Failure("no move is under way in this directory", "Go to the directory in which the move began.")
+        raise Failure(
+            "no move is under way in this directory", "Go to the directory in which the move began."
+        )
     if "open_green" in move.begun:
-        raise Failure("green has opened, so going back would lose its work and repeat its jobs", "Make another move, from green to a new cluster.")
+        raise Failure(
+            "green has opened, so going back would lose its work and repeat its jobs",
+            "Make another move, from green to a new cluster.",
+        )
     go_back(move)
     say("The move is given up. Delete green, because another attempt needs a new cluster.")
 
@@ -149,24 +173,37 @@ def status(move: Move) -> None:
         say('The way back is unfinished. Run "qlog_move back".')
         return
     for number, (name, step) in enumerate(STEPS.items(), 1):
-        say(f"step {number}, {step.title}: " + ("done" if name in move.done else "unfinished" if name in move.begun else "not begun"))
+        if name in move.done:
+            progress = "done"
+        else:
+            progress = "unfinished" if name in move.begun else "not begun"
+        say(f"step {number}, {step.title}: {progress}")
 
 
 def run_command(arguments: argparse.Namespace) -> None:
     command = arguments.command
     if command != "status":
         lock_working_directory()
-    given = {name: value for name in SERVER_OPTIONS if (value := getattr(arguments, name)) is not None}
+    given = {
+        name: value for name in SERVER_OPTIONS if (value := getattr(arguments, name)) is not None
+    }
     move = Move(given, arguments.discard_green_messages, arguments.accept_schema_changes)
     if command == "status":
         status(move)
         return
     if missing := [f"--{name}" for name in REQUIRED_OPTIONS if not move.options.get(name)]:
-        raise Failure("no move is known in this directory, and these options are missing: " + ", ".join(missing), TRY_HELP)
+        raise Failure(
+            "no move is known in this directory, and these options are missing: "
+            + ", ".join(missing),
+            TRY_HELP,
+        )
     if "goes_back" in move.notes and command != "back":
         raise Failure("the way back is unfinished", 'Run "qlog_move back".')
     if "is_rehearsal" in move.notes and command not in ("rehearse", "back"):
-        raise Failure("this directory belongs to a rehearsal", "Begin the real move in an empty directory, with a new green.")
+        raise Failure(
+            "this directory belongs to a rehearsal",
+            "Begin the real move in an empty directory, with a new green.",
+        )
     move.save()
     if command == "switch":
         switch(move, arguments.keep_closed)

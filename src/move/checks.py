@@ -3,17 +3,28 @@
 import os
 from typing import Iterable, Iterator
 
-from .queues import GO_BACK, SITES, ask_qlog, directory, installations, read_fields, require_no_messages
+from .queues import (
+    GO_BACK,
+    SITES,
+    ask_qlog,
+    directory,
+    installations,
+    read_fields,
+    require_no_messages,
+)
 from .replication import SLOTS, TABLES, lacking_tables, subscribed_databases
 from .schemas import RELATIONS, require_same_schemas
 from .server import Server
 from .state import Move
 from .tools import Failure, attempt, listed, warn
 
+HAS_KEY = """EXISTS (
+    SELECT FROM pg_index
+    WHERE indrelid = relations.oid AND indisvalid AND indimmediate
+      AND CASE relreplident WHEN 'd' THEN indisprimary WHEN 'i' THEN indisreplident END)"""
+
 # PostgreSQL refuses UPDATE and DELETE on such a table as soon as it is published.
-LACKS_IDENTITY = """NOT is_qlogs AND relreplident <> 'f' AND NOT EXISTS (
-    SELECT FROM pg_index WHERE indrelid = relations.oid AND indisvalid AND indimmediate
-                           AND CASE relreplident WHEN 'd' THEN indisprimary WHEN 'i' THEN indisreplident END)"""
+LACKS_IDENTITY = f"NOT is_qlogs AND relreplident <> 'f' AND NOT {HAS_KEY}"
 
 # qlog's directory keeps the values that these had at its first start.
 FIXED_SETTINGS = ("qlog.shards", "qlog.directory_layout")
@@ -35,8 +46,10 @@ def server_problems(blue: Server, green: Server) -> Iterator[str]:
     if blue.facts["system"] == green.facts["system"]:
         yield "Green is blue, or a copy of it. Make green with initdb."
     if blue.facts["first_superuser"] != green.facts["first_superuser"]:
-        yield f"Make green with initdb --username={blue.facts['first_superuser']}, as blue was made."
-    if int(green.setting("server_version_num")) // 10000 < int(blue.setting("server_version_num")) // 10000:
+        yield (
+            f"Make green with initdb --username={blue.facts['first_superuser']}, as blue was made."
+        )
+    if green.major_version() < blue.major_version():
         yield "Green has an older major version of PostgreSQL than blue."
     if os.stat(green.setting("data_directory")).st_uid != os.geteuid():
         yield "Run qlog_move as the user that owns green's data directory."
@@ -47,84 +60,149 @@ def setting_problems(blue: Server, green: Server) -> Iterator[str]:
         yield "Set wal_level = logical on blue, and restart it."
     for name, value in blue.facts["settings"].items():
         other = green.facts["settings"].get(name)
+        concerns_qlog = name.startswith(("qlog.", "shared_preload_libraries"))
+        should_be_equal = concerns_qlog and name != "qlog.data_directory"
         if name in SITES:
             if bool(value) != bool(other):
-                yield f"Only one of the servers sets {name}. Make green anew, and set it before the first start if blue has it."
+                yield (
+                    f"Only one of the servers sets {name}. "
+                    "Make green anew, and set it before the first start if blue has it."
+                )
         elif value != other and name in FIXED_SETTINGS:
             yield f"Make green anew, and set {name} = {value} before its first start."
-        elif value != other and name.startswith(("qlog.", "shared_preload_libraries")) and name != "qlog.data_directory":
+        elif value != other and should_be_equal:
             warn(f'{name} is "{value}" on blue, but "{other}" on green')
 
 
 def capacity_problems(blue: Server, green: Server) -> Iterator[str]:
     # Each database with tables has a subscription, and one of them at a time copies several tables.
-    needed = sum(blue.sql(f"SELECT EXISTS (SELECT FROM {TABLES});", database) == "t" for database in blue.databases())
+    needed = sum(
+        blue.sql(f"SELECT EXISTS (SELECT FROM {TABLES});", database) == "t"
+        for database in blue.databases()
+    )
     needed += int(green.setting("max_sync_workers_per_subscription"))
-    origins = "max_active_replication_origins" if "max_active_replication_origins" in green.facts["settings"] else "max_replication_slots"
+    origins = (
+        "max_active_replication_origins"
+        if "max_active_replication_origins" in green.facts["settings"]
+        else "max_replication_slots"
+    )
     for server, name, users in [
         (blue, "max_replication_slots", "pg_replication_slots"),
         (blue, "max_wal_senders", "pg_stat_replication"),
         (green, origins, "pg_replication_origin"),
         (green, "max_logical_replication_workers", "pg_stat_subscription"),
-        (green, "max_worker_processes", "pg_stat_activity WHERE backend_type ~ '^qlog|launcher$' AND backend_type !~ '^autovacuum'"),
+        (
+            green,
+            "max_worker_processes",
+            "pg_stat_activity "
+            "WHERE backend_type ~ '^qlog|launcher$' AND backend_type !~ '^autovacuum'",
+        ),
     ]:
         least = needed + int(server.sql(f"SELECT count(*) FROM {users};"))
         if int(server.setting(name)) < least:
             yield f"Set {name} to at least {least} on {server.name}, and restart it."
 
 
+def has_own_directory(green: Server) -> bool:
+    if not os.path.exists(directory(green) + "IDENTITY"):
+        return False
+    return bool(read_fields(green, "IDENTITY")["system_identifier"] == green.facts["system"])
+
+
 def green_problems(green: Server) -> Iterator[str]:
     for database in green.column("SELECT datname FROM pg_database WHERE datname <> 'template0'"):
         if database not in ("postgres", "template1"):
             yield f'Green must be a new cluster, but it has the database "{database}".'
-        elif tables := green.column(f"SELECT name FROM {RELATIONS} WHERE relkind IN ('r', 'p', 'm') AND extname IS NULL LIMIT 1", database):
-            yield f'Green must be a new cluster, but it has the table {tables[0]} in database "{database}".'
+        elif tables := green.column(
+            f"SELECT name FROM {RELATIONS} "
+            "WHERE relkind IN ('r', 'p', 'm') AND extname IS NULL LIMIT 1",
+            database,
+        ):
+            yield (
+                "Green must be a new cluster, "
+                f'but it has the table {tables[0]} in database "{database}".'
+            )
 
     # The copy deletes what this directory holds.
-    if not os.path.exists(directory(green) + "IDENTITY") or read_fields(green, "IDENTITY")["system_identifier"] != green.facts["system"]:
-        yield f"qlog has not started on green with a directory of its own in {directory(green)}. See green's log."
+    if not has_own_directory(green):
+        yield (
+            f"qlog has not started on green with a directory of its own in {directory(green)}. "
+            "See green's log."
+        )
 
 
 def extension_problems(blue: Server, green: Server) -> Iterator[str]:
-    available = {row["name"]: row["default_version"] for row in green.rows("SELECT name, default_version FROM pg_available_extensions")}
+    available = {
+        row["name"]: row["default_version"]
+        for row in green.rows("SELECT name, default_version FROM pg_available_extensions")
+    }
     if not installations(blue, limit=1):
         yield "No database of blue has the extension qlog."
     for database in blue.databases():
         for row in blue.rows("SELECT extname, extversion FROM pg_extension", database):
             name, version = row["extname"], row["extversion"]
             if name == "citus":
-                yield f'Database "{database}" has Citus, whose distributed tables qlog_move cannot move.'
+                yield (
+                    f'Database "{database}" has Citus, '
+                    "whose distributed tables qlog_move cannot move."
+                )
             elif name not in available:
-                yield f'Install the extension {name} on green\'s host. Database "{database}" needs it.'
+                yield (
+                    f"Install the extension {name} on green's host. "
+                    f'Database "{database}" needs it.'
+                )
             elif version != available[name]:
-                difference = f'the extension {name} has version {version} in database "{database}", but green would get {available[name]}'
+                difference = (
+                    f'the extension {name} has version {version} in database "{database}", '
+                    f"but green would get {available[name]}"
+                )
                 if name.startswith(("qlog", "pgmq")):
-                    yield f"Install the same qlog on both hosts, and update blue's extensions: {difference}."
+                    yield (
+                        "Install the same qlog on both hosts, and update blue's extensions: "
+                        f"{difference}."
+                    )
                 else:
                     warn(difference)
 
 
 def identity_problems(blue: Server) -> Iterator[str]:
     for database in blue.databases():
-        for table in blue.column(f"SELECT name FROM {TABLES} AND {LACKS_IDENTITY} ORDER BY name", database):
-            yield f'Give table {table} in database "{database}" a primary key or REPLICA IDENTITY FULL. Otherwise its updates would fail during the move.'
+        for table in blue.column(
+            f"SELECT name FROM {TABLES} AND {LACKS_IDENTITY} ORDER BY name", database
+        ):
+            yield (
+                f'Give table {table} in database "{database}" a primary key or REPLICA IDENTITY '
+                "FULL. Otherwise its updates would fail during the move."
+            )
 
 
 def cluster_problems(blue: Server, green: Server) -> Iterator[str]:
-    for database in blue.column("SELECT datname FROM pg_database WHERE NOT datallowconn AND datname <> 'template0'"):
+    for database in blue.column(
+        "SELECT datname FROM pg_database WHERE NOT datallowconn AND datname <> 'template0'"
+    ):
         yield f'Database "{database}" allows no connections, so it cannot be copied.'
     if green.column("SELECT pid FROM pg_stat_replication"):
-        yield "Green has a standby, which would lack the queues. Make green's standbys after the switch."
+        yield (
+            "Green has a standby, which would lack the queues. "
+            "Make green's standbys after the switch."
+        )
 
 
 def replication_problems(move: Move) -> Iterator[str]:
     on_blue, copied = move.blue.databases(), move.notes["databases"]
     for database in sorted(set(on_blue) ^ set(copied)):
-        yield f'Database "{database}" was created, dropped or renamed after the schemas were copied. Undo that, or go back.'
+        yield (
+            f'Database "{database}" was created, dropped or renamed after the schemas were '
+            "copied. Undo that, or go back."
+        )
     for database in sorted(set(on_blue) & set(copied)):
         for table in lacking_tables(move, database):
-            yield f'Table {table} in database "{database}" is not replicated. Drop it, or create it on green too and run "qlog_move prepare".'
-    for database in set(subscribed_databases(move)) - set(move.blue.column(f"SELECT database FROM {SLOTS} AND wal_status <> 'lost'")):
+            yield (
+                f'Table {table} in database "{database}" is not replicated. '
+                'Drop it, or create it on green too and run "qlog_move prepare".'
+            )
+    with_slot = move.blue.column(f"SELECT database FROM {SLOTS} AND wal_status <> 'lost'")
+    for database in set(subscribed_databases(move)) - set(with_slot):
         yield f'Blue has lost the replication slot of database "{database}". {GO_BACK}'
     for name in move.blue.column("SELECT gid FROM pg_prepared_xacts"):
         yield f'Commit or roll back the prepared transaction "{name}" on blue.'
@@ -136,12 +214,26 @@ def check_before_preparing(move: Move) -> None:
     green.connect()
     refuse(server_problems(blue, green))
     if blue.column(f"SELECT slot_name FROM {SLOTS}"):
-        raise Failure("blue takes part in another move", 'Run "qlog_move back" in the directory of that move, or drop the replication slots qlog_move_*.')
-    refuse([*setting_problems(blue, green), *capacity_problems(blue, green), *green_problems(green), *extension_problems(blue, green),
-            *identity_problems(blue), *cluster_problems(blue, green)])
+        raise Failure(
+            "blue takes part in another move",
+            'Run "qlog_move back" in the directory of that move, '
+            "or drop the replication slots qlog_move_*.",
+        )
+    refuse(
+        [
+            *setting_problems(blue, green),
+            *capacity_problems(blue, green),
+            *green_problems(green),
+            *extension_problems(blue, green),
+            *identity_problems(blue),
+            *cluster_problems(blue, green),
+        ]
+    )
     require_no_messages(move)
-    for name in blue.column("""SELECT format('subscription %I', subname) FROM pg_subscription
-                               UNION ALL SELECT format('replication slot %I', slot_name) FROM pg_replication_slots"""):
+    left_behind = blue.column("""
+        SELECT format('subscription %I', subname) FROM pg_subscription
+        UNION ALL SELECT format('replication slot %I', slot_name) FROM pg_replication_slots""")
+    for name in left_behind:
         warn(f"green will not have blue's {name}")
 
 
@@ -149,19 +241,32 @@ def check_before_downtime(move: Move) -> None:
     blue, green = move.blue, move.green
     blue.connect()
     green.connect()
-    refuse([*server_problems(blue, green), *cluster_problems(blue, green), *replication_problems(move)])
+    refuse(
+        [*server_problems(blue, green), *cluster_problems(blue, green), *replication_problems(move)]
+    )
     require_no_messages(move)
     require_same_schemas(move)
 
-    # This fails if qlog is out of service on blue. Transactions that are committing end with blue's restart.
-    refuse('Queue "{queue}" in database "{database}" has a problem: {problem}.'.format(**queue)
-           for queue in ask_qlog(blue, "qlog_upgrade_check()")[0] if queue["problem"] and "committing" not in queue["problem"])
+    # This fails if qlog is out of service on blue.
+    # Transactions that are committing end with blue's restart.
+    refuse(
+        'Queue "{queue}" in database "{database}" has a problem: {problem}.'.format(**queue)
+        for queue in ask_qlog(blue, "qlog_upgrade_check()")[0]
+        if queue["problem"] and "committing" not in queue["problem"]
+    )
 
 
 def check_rehearsal(blue: Server) -> None:
     """A rehearsal stops blue for good, so blue must not be a server that is in use."""
     blue.connect()
-    sessions = blue.column("SELECT pid FROM pg_stat_activity WHERE backend_type = 'client backend' AND application_name <> 'qlog_move'")
-    if blue.facts["settings"].get("qlog.max_handler_workers") != "0" or sessions:
-        raise Failure("blue may run jobs or has other sessions, and a rehearsal would stop it",
-                      "Rehearse on a restored backup of blue that nobody uses, with qlog.max_handler_workers = 0 from its first start.")
+    sessions = blue.column(
+        "SELECT pid FROM pg_stat_activity "
+        "WHERE backend_type = 'client backend' AND application_name <> 'qlog_move'"
+    )
+    may_run_jobs = blue.facts["settings"].get("qlog.max_handler_workers") != "0"
+    if may_run_jobs or sessions:
+        raise Failure(
+            "blue may run jobs or has other sessions, and a rehearsal would stop it",
+            "Rehearse on a restored backup of blue that nobody uses, "
+            "with qlog.max_handler_workers = 0 from its first start.",
+        )

@@ -1,4 +1,4 @@
-"""The logical replication of the tables: one publication, slot and subscription for each database that has tables."""
+"""The logical replication: a publication, slot and subscription for each database with tables."""
 
 from typing import Callable, Optional
 
@@ -6,17 +6,28 @@ from .schemas import RELATIONS
 from .state import Move
 from .tools import Failure, literal, say, wait_while
 
-# The definitions of the queues come with qlog's directory. Their table would bring back the queues that are dropped meanwhile.
-TABLES = f"{RELATIONS} WHERE relkind = 'r' AND relpersistence = 'p' AND NOT (is_qlogs AND relname = 'qlog_dumped_queues')"
-IS_PUBLISHED = "oid IN (SELECT prrelid FROM pg_publication_rel JOIN pg_publication p ON p.oid = prpubid WHERE pubname = 'qlog_move')"
+# The definitions of the queues come with qlog's directory.
+# Their table would bring back the queues that are dropped meanwhile.
+TABLES = (
+    f"{RELATIONS} WHERE relkind = 'r' AND relpersistence = 'p' "
+    "AND NOT (is_qlogs AND relname = 'qlog_dumped_queues')"
+)
+IS_PUBLISHED = (
+    "oid IN (SELECT prrelid FROM pg_publication_rel JOIN pg_publication p ON p.oid = prpubid "
+    "WHERE pubname = 'qlog_move')"
+)
 SLOTS = "pg_replication_slots WHERE slot_name ~ '^qlog_move_[0-9]+$'"
 
-# A subscription also fails for passing reasons, such as a lack of slots, and then tries again by itself.
+# A subscription also fails for passing reasons, such as a lack of slots,
+# and then tries again by itself.
 ERRORS_WITHOUT_PROGRESS = 10
 
 
 def subscribed_databases(move: Move) -> list[str]:
-    return move.green.column("SELECT datname FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE subname = 'qlog_move' ORDER BY d.oid")
+    return move.green.column(
+        "SELECT datname FROM pg_subscription JOIN pg_database d ON d.oid = subdbid "
+        "WHERE subname = 'qlog_move' ORDER BY d.oid"
+    )
 
 
 def wait_for_subscriptions(move: Move, remaining: Callable[[], int], unit: str) -> None:
@@ -27,9 +38,17 @@ def wait_for_subscriptions(move: Move, remaining: Callable[[], int], unit: str) 
         left = remaining()
         if left <= 0:
             return None
-        errors = int(move.green.sql("SELECT coalesce(sum(apply_error_count + sync_error_count), 0) FROM pg_stat_subscription_stats;"))
+        errors = int(
+            move.green.sql(
+                "SELECT coalesce(sum(apply_error_count + sync_error_count), 0) "
+                "FROM pg_stat_subscription_stats;"
+            )
+        )
         if errors - errors_at.setdefault(left, errors) >= ERRORS_WITHOUT_PROGRESS:
-            raise Failure("the replication keeps failing", "Green's log has the reason. Remove it, and run the command again.")
+            raise Failure(
+                "the replication keeps failing",
+                "Green's log has the reason. Remove it, and run the command again.",
+            )
         return f"{unit}: {left}"
 
     wait_while(obstacle)
@@ -37,44 +56,89 @@ def wait_for_subscriptions(move: Move, remaining: Callable[[], int], unit: str) 
 
 def subscribe(move: Move, database: str) -> None:
     blue = move.blue
-    slot = blue.sql("SELECT 'qlog_move_' || oid FROM pg_database WHERE datname = current_database();", database)
-    blue.sql(f"SELECT pg_create_logical_replication_slot('{slot}', 'pgoutput') WHERE NOT EXISTS (SELECT FROM {SLOTS} AND slot_name = '{slot}');", database)
+    slot = blue.sql(
+        "SELECT 'qlog_move_' || oid FROM pg_database WHERE datname = current_database();", database
+    )
+    blue.sql(
+        f"SELECT pg_create_logical_replication_slot('{slot}', 'pgoutput') "
+        f"WHERE NOT EXISTS (SELECT FROM {SLOTS} AND slot_name = '{slot}');",
+        database,
+    )
 
     # Green's server does not have this program's environment, such as PGPORT.
-    address = blue.address(database, host=blue.facts["host"], port=blue.facts["port"], user=blue.facts["user"])
-    move.green.sql(f"CREATE SUBSCRIPTION qlog_move CONNECTION {literal(address)} PUBLICATION qlog_move WITH (create_slot = false, slot_name = {slot});",
-                   database)
+    address = blue.address(
+        database, host=blue.facts["host"], port=blue.facts["port"], user=blue.facts["user"]
+    )
+    move.green.sql(
+        f"CREATE SUBSCRIPTION qlog_move CONNECTION {literal(address)} PUBLICATION qlog_move "
+        f"WITH (create_slot = false, slot_name = {slot});",
+        database,
+    )
 
 
 def replicate_database(move: Move, database: str, is_subscribed: bool) -> None:
-    move.blue.sql(f"""SELECT 'CREATE PUBLICATION qlog_move' WHERE NOT EXISTS (SELECT FROM pg_publication WHERE pubname = 'qlog_move') \\gexec
-                      SELECT format('ALTER PUBLICATION qlog_move ADD TABLE ONLY %s', name) FROM {TABLES} AND NOT {IS_PUBLISHED} \\gexec""", database)
+    move.blue.sql(
+        f"""SELECT 'CREATE PUBLICATION qlog_move'
+            WHERE NOT EXISTS (SELECT FROM pg_publication WHERE pubname = 'qlog_move') \\gexec
+            SELECT format('ALTER PUBLICATION qlog_move ADD TABLE ONLY %s', name)
+            FROM {TABLES} AND NOT {IS_PUBLISHED} \\gexec""",
+        database,
+    )
     if is_subscribed:
         move.green.sql("ALTER SUBSCRIPTION qlog_move REFRESH PUBLICATION;", database)
     else:
         subscribe(move, database)
-    wait_for_subscriptions(move, lambda: int(move.green.sql("SELECT count(*) FROM pg_subscription_rel WHERE srsubstate <> 'r';", database)),
-                           "tables still to copy")
+    wait_for_subscriptions(
+        move,
+        lambda: int(
+            move.green.sql(
+                "SELECT count(*) FROM pg_subscription_rel WHERE srsubstate <> 'r';", database
+            )
+        ),
+        "tables still to copy",
+    )
 
 
 def lacking_tables(move: Move, database: str) -> list[str]:
     """Returns the tables of a database of blue that green does not follow."""
-    tables = move.blue.rows(f"SELECT name, {IS_PUBLISHED} AS is_published FROM {TABLES} ORDER BY name", database)
-    followed = set(move.green.column("SELECT srrelid::regclass FROM pg_subscription_rel WHERE srsubstate = 'r'", database))
-    return [table["name"] for table in tables if not table["is_published"] or table["name"] not in followed]
+    tables = move.blue.rows(
+        f"SELECT name, {IS_PUBLISHED} AS is_published FROM {TABLES} ORDER BY name", database
+    )
+    followed = set(
+        move.green.column(
+            "SELECT srrelid::regclass FROM pg_subscription_rel WHERE srsubstate = 'r'", database
+        )
+    )
+    return [
+        table["name"]
+        for table in tables
+        if not table["is_published"] or table["name"] not in followed
+    ]
 
 
 def require_empty_copies(move: Move, database: str, tables: list[str]) -> None:
     """Makes sure that green can take these tables, before their changes are published."""
-    on_green = {row["name"]: row["is_followed"] for row in move.green.rows(
-        f"SELECT name, oid IN (SELECT srrelid FROM pg_subscription_rel) AS is_followed FROM {TABLES}", database)}
+    on_green = {
+        row["name"]: row["is_followed"]
+        for row in move.green.rows(
+            "SELECT name, oid IN (SELECT srrelid FROM pg_subscription_rel) AS is_followed "
+            f"FROM {TABLES}",
+            database,
+        )
+    }
     published = set(move.blue.column(f"SELECT name FROM {TABLES} AND {IS_PUBLISHED}", database))
     for name in tables:
         if name not in on_green:
-            raise Failure(f'green has no table {name} in database "{database}"', "Create it there as on blue, without rows, and run the command again.")
+            raise Failure(
+                f'green has no table {name} in database "{database}"',
+                "Create it there as on blue, without rows, and run the command again.",
+            )
         # Green would keep the rows of the table that had this name before.
         if on_green[name] and name not in published:
-            raise Failure(f'table {name} in database "{database}" has been replaced on blue', "Drop it on green, create it again, and run the command again.")
+            raise Failure(
+                f'table {name} in database "{database}" has been replaced on blue',
+                "Drop it on green, create it again, and run the command again.",
+            )
 
 
 def replicate_tables(move: Move) -> None:
@@ -88,24 +152,43 @@ def replicate_tables(move: Move) -> None:
 
 
 def catch_up(move: Move) -> str:
-    """Waits until green has all that blue has written so far, and returns that position in blue's WAL."""
+    """Waits until green has all that blue has written so far,
+    and returns that position in blue's WAL.
+    """
     end = move.blue.sql("CHECKPOINT; SELECT pg_current_wal_lsn();")
-    wait_for_subscriptions(move, lambda: int(move.blue.sql(f"SELECT coalesce(max('{end}' - confirmed_flush_lsn), 0) FROM {SLOTS};")),
-                           "bytes of WAL that green has still to apply")
+    wait_for_subscriptions(
+        move,
+        lambda: int(
+            move.blue.sql(f"SELECT coalesce(max('{end}' - confirmed_flush_lsn), 0) FROM {SLOTS};")
+        ),
+        "bytes of WAL that green has still to apply",
+    )
     return end
 
 
 def unsubscribe(move: Move) -> None:
     # Blue is stopped, so its slots stay.
     for database in subscribed_databases(move):
-        move.green.sql("ALTER SUBSCRIPTION qlog_move DISABLE; ALTER SUBSCRIPTION qlog_move SET (slot_name = NONE); DROP SUBSCRIPTION qlog_move;", database)
+        move.green.sql(
+            "ALTER SUBSCRIPTION qlog_move DISABLE; "
+            "ALTER SUBSCRIPTION qlog_move SET (slot_name = NONE); DROP SUBSCRIPTION qlog_move;",
+            database,
+        )
 
 
 def unpublish(move: Move) -> None:
     # The slot for the first copy of a table is named after the subscriber's system identifier.
-    slots = f"(SELECT * FROM {SLOTS} OR slot_name ~ '^pg_[0-9]+_sync_[0-9]+_{move.green.facts['system']}$') AS slots"
+    slots = (
+        f"(SELECT * FROM {SLOTS} "
+        f"OR slot_name ~ '^pg_[0-9]+_sync_[0-9]+_{move.green.facts['system']}$') AS slots"
+    )
     for database in move.blue.databases():
-        move.blue.sql(f"""SET client_min_messages = error;
-                          SELECT pg_terminate_backend(active_pid, 60000) FROM {slots} WHERE database = current_database();
-                          SELECT pg_drop_replication_slot(slot_name) FROM {slots} WHERE database = current_database();
-                          DROP PUBLICATION IF EXISTS qlog_move;""", database)
+        move.blue.sql(
+            f"""SET client_min_messages = error;
+                SELECT pg_terminate_backend(active_pid, 60000) FROM {slots}
+                WHERE database = current_database();
+                SELECT pg_drop_replication_slot(slot_name) FROM {slots}
+                WHERE database = current_database();
+                DROP PUBLICATION IF EXISTS qlog_move;""",
+            database,
+        )

@@ -17,7 +17,10 @@ def lock_working_directory() -> None:
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
-        raise Failure("qlog_move, or a program that it has started, is still running in this directory", "Wait until it has ended.") from None
+        raise Failure(
+            "qlog_move, or a program that it has started, is still running in this directory",
+            "Wait until it has ended.",
+        ) from None
     inherited_locks.append(descriptor)
 
 
@@ -36,14 +39,21 @@ def read_state() -> dict[str, Any]:
     except ValueError:
         state = None
     if not isinstance(state, dict) or state.get("version") != STATE_VERSION:
-        raise Failure(f"{STATE_FILE} is damaged, or belongs to another version of qlog_move", "Restore the file, or use the version that began the move.")
+        raise Failure(
+            f"{STATE_FILE} is damaged, or belongs to another version of qlog_move",
+            "Restore the file, or use the version that began the move.",
+        )
     return state
 
 
 class Move:
-    """The two servers and the state. `begun` and `done` list steps, and `notes` has what a step leaves for later ones."""
+    """The two servers and the state.
+    `begun` and `done` list steps, and `notes` has what a step leaves for later ones.
+    """
 
-    def __init__(self, given_options: dict[str, str], discards_messages: bool, accepts_changes: bool) -> None:
+    def __init__(
+        self, given_options: dict[str, str], discards_messages: bool, accepts_changes: bool
+    ) -> None:
         self.state = read_state()
         self.options: dict[str, str] = self.state["options"]
         self.options.update(given_options)
@@ -61,7 +71,11 @@ class Move:
 
     def save(self) -> None:
         # A connection string may hold a password.
-        with open(os.open(STATE_FILE + ".tmp", os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w", encoding="utf-8") as file:
+        with open(
+            os.open(STATE_FILE + ".tmp", os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600),
+            "w",
+            encoding="utf-8",
+        ) as file:
             json.dump(self.state, file, indent=1)
             file.flush()
             os.fsync(file.fileno())
@@ -73,7 +87,9 @@ class Move:
         self.save()
 
     def close(self, server: Server) -> None:
-        """Closes a server. Only the first attempt notes its limits, because a later one may find them changed."""
+        """Closes a server.
+        Only the first attempt notes its limits, because a later one may find them changed.
+        """
         name = f"{server.name}_limits"
         if name not in self.notes:
             self.note(name, server.limits())

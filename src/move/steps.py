@@ -1,11 +1,28 @@
-"""The steps of a move in their order, and the way back. Each step can be repeated from its beginning until it is done."""
+"""The steps of a move in their order, and the way back.
+Each step can be repeated from its beginning until it is done.
+"""
 
 import time
 from typing import Callable, NamedTuple
 
 from .checks import identity_problems, refuse, replication_problems
-from .queues import adopt_queues, copy_queues, describe_running_blue, digest_of_files, has_directory_of_stop, stop_green
-from .replication import SLOTS, catch_up, replicate_tables, subscribed_databases, unpublish, unsubscribe, wait_for_subscriptions
+from .queues import (
+    adopt_queues,
+    copy_queues,
+    describe_running_blue,
+    digest_of_files,
+    has_directory_of_stop,
+    stop_green,
+)
+from .replication import (
+    SLOTS,
+    catch_up,
+    replicate_tables,
+    subscribed_databases,
+    unpublish,
+    unsubscribe,
+    wait_for_subscriptions,
+)
 from .schemas import RELATIONS, copy_schemas
 from .state import Move
 from .tools import Failure, say, warn
@@ -23,8 +40,12 @@ def copy_tables(move: Move) -> None:
     refuse(identity_problems(move.blue))
     replicate_tables(move)
     for database in subscribed_databases(move):
-        move.green.sql(f"""SELECT format('ANALYZE %s', name) FROM {RELATIONS}
-                           WHERE relkind IN ('r', 'p') AND NOT is_qlogs AND pg_stat_get_last_analyze_time(oid) IS NULL \\gexec""", database)
+        move.green.sql(
+            f"""SELECT format('ANALYZE %s', name) FROM {RELATIONS}
+                WHERE relkind IN ('r', 'p') AND NOT is_qlogs
+                  AND pg_stat_get_last_analyze_time(oid) IS NULL \\gexec""",
+            database,
+        )
 
 
 def close_blue(move: Move) -> None:
@@ -44,17 +65,31 @@ def stop_blue(move: Move) -> None:
     stop = describe_running_blue(blue)
 
     # A clean stop sends the last rows, but only to the subscriptions that are connected.
-    wait_for_subscriptions(move, lambda: int(blue.sql(f"SELECT count(*) FROM {SLOTS} AND NOT active;")), "subscriptions that are not connected")
+    wait_for_subscriptions(
+        move,
+        lambda: int(blue.sql(f"SELECT count(*) FROM {SLOTS} AND NOT active;")),
+        "subscriptions that are not connected",
+    )
     blue.stop()
     stop.update(control=blue.control_data(), files=digest_of_files(blue))
     if stop["control"]["Database cluster state"] != "shut down":
-        raise Failure("blue has not stopped cleanly", 'Give --blue-stop again, with a command for the mode "fast".')
+        raise Failure(
+            "blue has not stopped cleanly",
+            'Give --blue-stop again, with a command for the mode "fast".',
+        )
     if not has_directory_of_stop(blue, stop):
-        raise Failure("qlog's directory on blue's host is not the directory that blue had when it stopped")
+        raise Failure(
+            "qlog's directory on blue's host is not the directory that blue had when it stopped"
+        )
 
     # Rows that were written during this step may have used sequences after their copy.
-    if move.green.column(f"SELECT local_id FROM pg_replication_origin_status WHERE remote_lsn > '{end}'"):
-        raise Failure("something still writes on blue", "Stop the programs that connect as a superuser, and run the command again.")
+    if move.green.column(
+        f"SELECT local_id FROM pg_replication_origin_status WHERE remote_lsn > '{end}'"
+    ):
+        raise Failure(
+            "something still writes on blue",
+            "Stop the programs that connect as a superuser, and run the command again.",
+        )
     move.note("blue_stop", stop)
 
 

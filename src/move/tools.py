@@ -6,24 +6,42 @@ import sys
 import time
 from typing import Callable, Optional, Sequence
 
-# Each tool inherits the lock of the move, so a tool that outlives a killed qlog_move keeps the next run out.
+# Each tool inherits the lock of the move, so a tool that outlives a killed qlog_move keeps
+# the next run out.
 inherited_locks: list[int] = []
 
 # The settings of a role or a database must not limit the statements of the move.
-SESSION_SETTINGS = ("statement_timeout=0", "lock_timeout=0", "default_transaction_read_only=off",
-                    "client_min_messages=warning", "synchronous_commit=local", "jit=off")
-TOOL_ENVIRONMENT = {**os.environ, "PGAPPNAME": "qlog_move", "PGCLIENTENCODING": "UTF8", "LC_ALL": "C", "TZ": "UTC",
-                    "PGOPTIONS": " ".join(f"-c {setting}" for setting in SESSION_SETTINGS)}
+SESSION_SETTINGS = (
+    "statement_timeout=0",
+    "lock_timeout=0",
+    "default_transaction_read_only=off",
+    "client_min_messages=warning",
+    "synchronous_commit=local",
+    "jit=off",
+)
+TOOL_ENVIRONMENT = {
+    **os.environ,
+    "PGAPPNAME": "qlog_move",
+    "PGCLIENTENCODING": "UTF8",
+    "LC_ALL": "C",
+    "TZ": "UTC",
+    "PGOPTIONS": " ".join(f"-c {setting}" for setting in SESSION_SETTINGS),
+}
 
-# psql is installed beside this program. Debian's psql in /usr/bin is a wrapper, whose slow start would add to the downtime.
-TOOL_ENVIRONMENT["PATH"] = os.pathsep.join([os.path.dirname(os.path.realpath(sys.argv[0])), *os.get_exec_path()])
+# psql is installed beside this program.
+# Debian's psql in /usr/bin is a wrapper, whose slow start would add to the downtime.
+TOOL_ENVIRONMENT["PATH"] = os.pathsep.join(
+    [os.path.dirname(os.path.realpath(sys.argv[0])), *os.get_exec_path()]
+)
 SECONDS_BETWEEN_REPORTS = 5
 
 
 class Failure(Exception):
     """Ends the program with a message and a hint."""
 
-    def __init__(self, message: str, hint: str = "Remove the cause, and run the command again.") -> None:
+    def __init__(
+        self, message: str, hint: str = "Remove the cause, and run the command again."
+    ) -> None:
         super().__init__(message)
         self.hint = hint
 
@@ -48,17 +66,29 @@ def identifier(name: str) -> str:
     return '"' + name.replace('"', '""') + '"'
 
 
-def attempt(command: Sequence[str], text: str = "", shows_output: bool = False) -> "subprocess.CompletedProcess[str]":
+def attempt(
+    command: Sequence[str], text: str = "", shows_output: bool = False
+) -> "subprocess.CompletedProcess[str]":
     """Runs a tool with `text` as its input, and leaves its exit status to the caller."""
-    return subprocess.run(command, input=text, stdout=None if shows_output else subprocess.PIPE, stderr=subprocess.PIPE,
-                          encoding="utf-8", errors="surrogateescape", env=TOOL_ENVIRONMENT, pass_fds=inherited_locks)
+    return subprocess.run(
+        command,
+        input=text,
+        stdout=None if shows_output else subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        encoding="utf-8",
+        errors="surrogateescape",
+        env=TOOL_ENVIRONMENT,
+        pass_fds=inherited_locks,
+    )
 
 
 def run(command: Sequence[str], text: str = "", shows_output: bool = False) -> str:
     """Runs a tool that must succeed, and returns its output."""
     result = attempt(command, text, shows_output)
     if result.returncode != 0:
-        raise Failure(f"{os.path.basename(command[0])} failed:" + listed(result.stderr.splitlines()))
+        raise Failure(
+            f"{os.path.basename(command[0])} failed:" + listed(result.stderr.splitlines())
+        )
     return result.stdout or ""
 
 

@@ -1,4 +1,6 @@
-"""Copies what logical replication leaves out: sequences, unlogged tables, large objects and materialized views."""
+"""Copies what logical replication leaves out: sequences, unlogged tables,
+large objects and materialized views.
+"""
 
 import os
 
@@ -6,15 +8,24 @@ from .schemas import DUMP_FILE, NO_SCHEMA, RELATIONS, dump_to_file, restore_file
 from .state import Move
 from .tools import Failure, attempt, listed, run, say
 
-# The unlogged tables and sequences of qlog_jobs are caches, and some of them hold transaction ids of blue.
+# The unlogged tables and sequences of qlog_jobs are caches,
+# and some of them hold transaction ids of blue.
 UNREPLICATED_QUERY = f"""
-    SELECT array(SELECT name FROM {RELATIONS} WHERE relkind = 'S' AND (relpersistence = 'p' OR NOT is_qlogs)) AS sequences,
-           array(SELECT name FROM {RELATIONS} WHERE relkind = 'r' AND relpersistence = 'u' AND extname IS DISTINCT FROM 'qlog_jobs') AS tables,
-           array(SELECT name FROM {RELATIONS} WHERE relkind = 'm' AND relispopulated ORDER BY oid) AS views,
+    SELECT array(SELECT name FROM {RELATIONS}
+                 WHERE relkind = 'S' AND (relpersistence = 'p' OR NOT is_qlogs)) AS sequences,
+           array(SELECT name FROM {RELATIONS}
+                 WHERE relkind = 'r' AND relpersistence = 'u'
+                   AND extname IS DISTINCT FROM 'qlog_jobs') AS tables,
+           array(SELECT name FROM {RELATIONS}
+                 WHERE relkind = 'm' AND relispopulated ORDER BY oid) AS views,
            EXISTS (SELECT FROM pg_largeobject_metadata) AS has_large_objects"""
 
-# With these settings, every value is read as it was written, and no trigger or foreign key sees the copy.
-COPY_SETTINGS = "SET datestyle = ISO; SET intervalstyle = postgres; SET extra_float_digits = 3; SET session_replication_role = replica"
+# With these settings, every value is read as it was written,
+# and no trigger or foreign key sees the copy.
+COPY_SETTINGS = (
+    "SET datestyle = ISO; SET intervalstyle = postgres; SET extra_float_digits = 3; "
+    "SET session_replication_role = replica"
+)
 
 
 def copy_unlogged_table(move: Move, database: str, table: str) -> None:
@@ -22,7 +33,10 @@ def copy_unlogged_table(move: Move, database: str, table: str) -> None:
     run([*move.blue.psql(database), "-o", DUMP_FILE], f"{COPY_SETTINGS}; COPY {table} TO STDOUT;")
 
     # In a script, a line end in the table's name would end this command.
-    run([*move.green.psql(database), "-c", f"\\copy {table} FROM {DUMP_FILE}"], f"{COPY_SETTINGS}; DELETE FROM ONLY {table};")
+    run(
+        [*move.green.psql(database), "-c", f"\\copy {table} FROM {DUMP_FILE}"],
+        f"{COPY_SETTINGS}; DELETE FROM ONLY {table};",
+    )
     os.remove(DUMP_FILE)
 
 
@@ -32,25 +46,44 @@ def copy_unreplicated(move: Move, database: str) -> None:
         copy_unlogged_table(move, database, table)
     if found["has_large_objects"]:
         dump_to_file(move, database, "--data-only", "--blobs", NO_SCHEMA)
-        move.green.sql("SELECT format('SELECT lo_unlink(%s)', oid) FROM pg_largeobject_metadata \\gexec", database)
+        move.green.sql(
+            "SELECT format('SELECT lo_unlink(%s)', oid) FROM pg_largeobject_metadata \\gexec",
+            database,
+        )
         restore_file(move, database)
         os.remove(DUMP_FILE)
     if found["sequences"]:
-        reads = [f"SELECT format('SELECT setval(%L, %s, %L);', tableoid::regclass, last_value, is_called) FROM {name};" for name in found["sequences"]]
+        reads = [
+            "SELECT format('SELECT setval(%L, %s, %L);', tableoid::regclass, last_value, "
+            f"is_called) FROM {name};"
+            for name in found["sequences"]
+        ]
         move.green.sql(move.blue.sql("\n".join(reads), database), database)
     if found["views"]:
         move.notes.setdefault("materialized_views", {})[database] = found["views"]
 
 
 def refresh_views(move: Move, database: str, views: list[str]) -> None:
-    """Fills those of the materialized views that are empty on green. One that reads another succeeds in a later round."""
-    empty = move.green.column(f"SELECT name FROM {RELATIONS} WHERE relkind = 'm' AND NOT relispopulated", database)
+    """Fills those of the materialized views that are empty on green.
+    One that reads another succeeds in a later round.
+    """
+    empty = move.green.column(
+        f"SELECT name FROM {RELATIONS} WHERE relkind = 'm' AND NOT relispopulated", database
+    )
     left = [view for view in views if view in empty]
     while left:
         say(f"  materialized views still to refresh in {database}: {len(left)}")
-        results = {view: attempt(move.green.psql(database), f"REFRESH MATERIALIZED VIEW {view}; ANALYZE {view};") for view in left}
+        results = {
+            view: attempt(
+                move.green.psql(database), f"REFRESH MATERIALIZED VIEW {view}; ANALYZE {view};"
+            )
+            for view in left
+        }
         failed = [view for view in left if results[view].returncode != 0]
         if failed == left:
-            raise Failure(f'could not refresh {left[0]} in database "{database}":' + listed(results[left[0]].stderr.splitlines()),
-                          "Refresh it on green yourself, and run the command again.")
+            raise Failure(
+                f'could not refresh {left[0]} in database "{database}":'
+                + listed(results[left[0]].stderr.splitlines()),
+                "Refresh it on green yourself, and run the command again.",
+            )
         left = failed

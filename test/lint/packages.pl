@@ -113,7 +113,7 @@ rule('only legacy/ asks whether a runner is a Worker',
 	map { lines_where($_, sub { $_[0] =~ /is_?worker/i }) } grep { !m{${roots}legacy/} } @sources);
 
 # The formatters leave long comments and strings as they are.
-rule("no line of the packages is longer than $columns_max columns",
-	map { lines_where($_, sub { length(decode_utf8($_[0])) > $columns_max }) } grep { m{^src/clients/.*\.(py|[cm]?js|m?ts)$} } @tracked);
+rule("no line of the packages or of qlog_move is longer than $columns_max columns",
+	map { lines_where($_, sub { length(decode_utf8($_[0])) > $columns_max }) } grep { m{^src/(clients|move)/.*\.(py|[cm]?js|m?ts)$} } @tracked);
 
 done_linting();
