@@ -28,7 +28,6 @@
 #include "pg/message/json_array.h"
 #include "pg/message/lease.h"
 #include "pg/message/pop_take.h"
-#include "pg/message/pop_take.h"
 #include "pg/message/run.h"
 #include "pg/message/ttl.h"
 #include "pg/shared/gate.h"
