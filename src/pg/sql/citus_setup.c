@@ -122,6 +122,21 @@ citus_create_table(void)
 							  " SELECT citus_add_local_table_to_metadata('" QLOG_TWO_PHASE_TABLE "')", owner, owner));
 }
 
+/*
+ * Let all roles read the empty table, because pg_dump fails on a table that its role cannot lock. Version 1.8.0 granted
+ * nothing. Returns whether a privilege was missing.
+ */
+static bool
+citus_allow_dumps(void)
+{
+	/* Citus sends a GRANT to all workers, so a needless one would fail while a worker is down. */
+	if (citus_run("SELECT 1 WHERE has_schema_privilege('public', '" QLOG_TWO_PHASE_SCHEMA "', 'USAGE')"
+				  " AND has_table_privilege('public', '" QLOG_TWO_PHASE_TABLE "', 'SELECT')") != NULL)
+		return false;
+	(void) citus_run("GRANT USAGE ON SCHEMA " QLOG_TWO_PHASE_SCHEMA " TO PUBLIC; GRANT SELECT ON " QLOG_TWO_PHASE_TABLE " TO PUBLIC");
+	return true;
+}
+
 static void
 citus_warn_of_queues_on_workers(void)
 {
@@ -159,10 +174,13 @@ qlog_citus_two_phase(PG_FUNCTION_ARGS)
 	if (enable)
 		citus_warn_of_queues_on_workers();
 	if (enable && was_on)
-		PG_RETURN_BOOL(false);
+		PG_RETURN_BOOL(citus_allow_dumps());
 	citus_drop_table();
 	if (enable)
+	{
 		citus_create_table();
+		(void) citus_allow_dumps();
+	}
 	PG_RETURN_BOOL(enable != was_on);
 }
 

@@ -51,6 +51,14 @@ subtest 'the step of the setup' => sub {
 	is(join(' ', map { attempt_after($_) } qw(08006 57P01 57014 08P01 XX000)), '1 1 2 2 2', 'only a lost node has become a conflict');
 	is(attempt_after('XX000', 'server closed the connection unexpectedly'), 1, '... also if only its text tells');
 
+	# The real Citus hides the shard from pg_dump.
+	my @dump = ('pg_dump', '--schema-only', '--role=app', '--exclude-table=_qlog_citus.two_phase_1', $node->connstr('postgres'));
+	command_ok(\@dump, 'an ordinary role can dump the schema');
+	$node->sql('revoke all on schema _qlog_citus from public; revoke all on _qlog_citus.two_phase from public');
+	command_fails_like(\@dump, qr/permission denied for schema _qlog_citus/, '... but not with the setup of 1.8.0');
+	is($node->sql('select qlog_citus_two_phase(); select qlog_citus_two_phase()'), "t\nf", 'a further call mends that, once');
+	command_ok(\@dump, '... and the dump works');
+
 	$node->sql('grant all on schema _qlog_citus to app; grant all on all tables in schema _qlog_citus to app');
 	foreach my $table (map { "_qlog_citus.$_" } qw(two_phase two_phase_1))
 	{

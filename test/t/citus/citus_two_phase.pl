@@ -116,6 +116,12 @@ my $acker = $coordinator->session(user => 'acker');
 $acker->value('set qlog.require_ack = off');
 is($acker->query("insert into notes values ($ann)")->{error}, undef, 'a role that switches qlog.require_ack off can insert beside a foreign key');
 
+my @dump = ('pg_dump', '--role=app', '--schema=_qlog_citus', $coordinator->connstr('shop'));
+command_ok(\@dump, 'an ordinary role can dump the table');
+$coordinator->sql('revoke all on schema _qlog_citus from public; revoke all on _qlog_citus.two_phase from public');
+is($coordinator->sql('select qlog_citus_two_phase(); select qlog_citus_two_phase()'), "t\nf", 'a further call mends the setup of 1.8.0, once');
+command_ok(\@dump, '... and the dump works');
+
 $coordinator->sql('grant usage on schema _qlog_citus to app; grant all on all tables in schema _qlog_citus to app');
 is($coordinator->sqlstate("set role app; begin; $_ _qlog_citus.two_phase"), '42501', "GRANT ALL allows no $_") foreach qw(lock truncate);
 is($workers[0]->sqlstate('select qlog_citus_two_phase()'), '55000', 'the function refuses a worker');
