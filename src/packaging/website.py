@@ -43,7 +43,9 @@ def gather(path):
         return
     text = path.read_text()
     copy.write_text(convert(text))
-    for link in re.findall(r"\]\((?!https?:|mailto:)([^)#]+)", text):
+    # Code such as Queue[Mail](...) only looks like a link.
+    prose = re.sub(r"^ *```.*?^ *```$|`[^`\n]*`", "", text, flags=re.M | re.S)
+    for link in re.findall(r"\]\((?!https?:|mailto:)([^)#]+)", prose):
         gather(Path(os.path.normpath(path.parent / link)))
 
 
