@@ -1,0 +1,29 @@
+# The statements of doc/howto/sql-worker.md work with postgres.js, which converts each value by the type that the server expects.
+# Needs from npm: postgres@4.4.0 postgres-3@npm:postgres@3.4.12
+
+use strict;
+use warnings;
+
+use PostgreSQL::Test::Utils;
+use QlogNode;
+use QlogPage;
+use Test::More;
+
+my $node = QlogNode->started('main', extension => 0, conf => ['fsync = off']);
+my $page = 'doc/howto/sql-worker.md';
+
+foreach my $driver (qw(postgres-3 postgres))
+{
+	my $database = "with_$driver";
+
+	page_database($node, $database);
+	$node->safe_psql($database, 'create extension qlog_jobs schema qlog');
+	page_sql_ok($node, $database, $page, 'app');
+
+	local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE)} = ($node->host, $node->port, 'app', $database);
+	command_like([ 'node', "$ENV{TEST_INPUTS}/test/clients/postgres_js.cjs", $driver, "$ENV{TEST_INPUTS}/$page" ],
+		qr/^all checks have passed$/, "the statements with $driver");
+}
+$node->stop;
+
+done_testing();
