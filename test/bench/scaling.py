@@ -1,4 +1,11 @@
-"""A report in plain text from a machine of any size: whole jobs a second by the number of clients, and the waits for qlog's serial sections."""
+"""A report in plain text from a machine of any size: whole jobs a second by the number of clients, and the waits for qlog's serial sections.
+
+It has three parts:
+
+- The machine: its processor, memory, kernel, file system, versions and settings, but no host name or user name.
+- Jobs a second, beside the table, for each number in CLIENTS. A job is a push, a pop and an ack, each committed.
+- For each section, the holds and the waits for each job, the longest wait, and the share of the time in which it was held.
+"""
 import os
 import resource
 import statistics
