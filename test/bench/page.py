@@ -184,7 +184,7 @@ def tenants_block() -> str:
 def footprint_block() -> str:
     sides = RESULTS["footprint"]
     rows = ([name, f"{sides['table'][name]:.0f}", f"{mb:.0f}"] for name, mb in sides["qlog"].items())
-    return table([f"MB of a whole PostgreSQL {SETUPS['footprint']['postgres']}", "a table", "qlog"], rows)
+    return table([f"load on PostgreSQL {SETUPS['footprint']['postgres']}", "total RAM with a queue table, MB", "total RAM with qlog, MB"], rows)
 
 
 def waiting_block() -> str:
