@@ -27,6 +27,9 @@ extern QcRecover *qlog_recover_following(void);
 /* recover.c: finish that start, once the server is promoted and the whole stash is folded. */
 extern QcStatus qlog_recover_promote(QlogWorker *worker, QcError *err);
 
+/* recover.c: write the figures of a successful start or promotion to the server log. */
+extern void qlog_recover_report_ready(void);
+
 /* recover.c: remove a stash that the start has left for a base backup, once none runs. */
 extern QcStatus qlog_recover_tidy(QcError *err);
 

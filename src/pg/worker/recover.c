@@ -538,13 +538,12 @@ recover_rebuild_dedups(QlogWorker *worker, uint64 node_id, QcError *err)
 	return status;
 }
 
-/* Write the figures of a successful recovery to the server log. */
-static void
-recover_report_ready(const QcRecover *recover, int64 began)
+void
+qlog_recover_report_ready(void)
 {
+	const QcRecover *recover = &start;
 	uint32		leases = qlog_state->lease_ids.count;
 
-	qlog_shared->recovery_us = (uint64) (qlog_monotonic() - began);
 	ereport(LOG,
 			(errmsg("qlog: ready after %.1f ms: " UINT64_FORMAT " entries replayed from " UINT64_FORMAT
 					", %u restored, " UINT64_FORMAT " void, %u committed and %u aborted by the commit log, " UINT64_FORMAT " bytes cut",
@@ -624,7 +623,7 @@ recover_complete(QlogWorker *worker, QcStatus status, uint64 node_id, int64 bega
 		return status;
 	qlog_turn_started();
 	recover_report_cut_copy(&start);
-	recover_report_ready(&start, began);
+	qlog_shared->recovery_us = (uint64) (qlog_monotonic() - began);
 	recover_report_size_limit();
 	return QC_OK;
 }

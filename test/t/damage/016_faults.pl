@@ -242,9 +242,11 @@ foreach my $sql (q{select queue_push('a', '"synced?"')}, joint_sql(20000))
 		'the view says so');
 	ok(!glob("$active.cut.*"), 'nothing is cut');
 	my $mark = -s $node->logfile;
-	$node->append_conf('postgresql.conf', "qlog.debug_fault = ''");
+	$node->append_conf('postgresql.conf', "qlog.debug_fault = ''\nqlog.debug_stop = 'start-after-ready'");
 	$node->reload;
 	$node->wait_until(sub { $node->log_contains('qlog: ready', $mark) }, 'the start to be tried again');
+	is($node->sqlstate(q{set qlog.recovery_wait = '10 ms'; select queue_peek('a')}), '57P03', 'once the log says ready, a call waits for the gate');
+	append_to_file($node->data_dir . '/pgsql_tmp.qlog_go_on', '');
 	is($node->sql(q{select count(*) from queue_peek('a', batch => 100000)}), $count, 'with room it starts, nothing is lost');
 	ok(glob("$active.cut.*"), 'and the cut bytes are kept');
 	$node->sql(q{select queue_push('a', '"x"')});
