@@ -24,9 +24,17 @@
 static uint64 restore_number = 0;
 
 void
-qlog_restore_note_setting(const char *name)
+qlog_restore_note_statement(const Node *statement)
 {
-	if (name != NULL && strcmp(name, "check_function_bodies") == 0)
+	const char *setting = IsA(statement, VariableSetStmt) ? ((const VariableSetStmt *) statement)->name : NULL;
+	const CopyStmt *copy = IsA(statement, CopyStmt) ? (const CopyStmt *) statement : NULL;
+
+	/* Every dump sets this at its beginning, and only there. */
+	if (setting != NULL && strcmp(setting, "check_function_bodies") == 0)
+		restore_number++;
+
+	/* A dump's COPY is a plain FROM stdin, so any other one is a load that follows the restore. */
+	if (copy != NULL && (copy->options != NIL || copy->filename != NULL || copy->whereClause != NULL || copy->attlist == NIL))
 		restore_number++;
 }
 

@@ -13,13 +13,17 @@
 #ifndef QLOG_CATALOG_RESTORE_H
 #define QLOG_CATALOG_RESTORE_H
 
+#include "postgres.h"
+
+#include "nodes/nodes.h"
+
 #include "pg/xact/stage.h"
 
 /* Has this session the settings with which every dump begins? */
 extern bool qlog_restore_is_running(void);
 
-/* Call this before a SET. Every dump sets check_function_bodies at its beginning, and only there. */
-extern void qlog_restore_note_setting(const char *name);
+/* Call this before a SET or a COPY, which may show that a restore begins or has ended. */
+extern void qlog_restore_note_statement(const Node *statement);
 
 /* Return a number that changes whenever this session may have begun or ended a restore. */
 extern uint64 qlog_restore_number(void);

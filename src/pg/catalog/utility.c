@@ -97,8 +97,8 @@ utility_prepare(const Node *statement, bool is_top_level)
 		utility_create_qlog_first((const CreateExtensionStmt *) statement);
 	else if (IsA(statement, AlterExtensionStmt))
 		qlog_update_lock((const AlterExtensionStmt *) statement, is_top_level);
-	else if (IsA(statement, VariableSetStmt))
-		qlog_restore_note_setting(((const VariableSetStmt *) statement)->name);
+	else if (IsA(statement, VariableSetStmt) || IsA(statement, CopyStmt))
+		qlog_restore_note_statement(statement);
 }
 
 /*

@@ -56,9 +56,10 @@ typedef struct DumpTable
 	Oid			owner;
 	const char *queue;			/* its option, or NULL if it has all queues */
 	uint32		fields;			/* the parts of WHOLE_MESSAGE that it keeps */
+	uint32		respelled;		/* the parts of type jsonb, which changes their spelling */
 	bool		is_loadable;	/* a restore can push its rows */
 	bool		shows_any;		/* its types fit every message */
-	bool		may_alter;		/* a restore may bring other values than the message had */
+	bool		may_alter;		/* a restore may change values in other ways too */
 	bool		is_of_pgmq;
 } DumpTable;
 
@@ -134,15 +135,22 @@ dump_describe_column(DumpTable *table, Form_pg_attribute column)
 	/* Either column keeps the time at which a message is due. */
 	table->fields |= field == QLOG_TABLE_DELAY ? FIELD(DELIVER_AT) : 1U << field;
 
-	/* jsonb refuses some JSON, such as the escape of a zero byte. */
-	if (type == JSONBOID || (field == QLOG_TABLE_PAYLOAD && type == BYTEAOID))
+	/* jsonb also refuses some JSON, such as the escape of a zero byte. */
+	if (type == JSONBOID)
+	{
+		table->respelled |= 1U << field;
 		table->shows_any = false;
+	}
 
-	/*
-	 * jsonb respells a value, and a domain or a modifier may round it. pg_dump leaves out a
-	 * generated column.
-	 */
-	if (type == JSONBOID || type != column->atttypid || column->atttypmod >= 0 || column->attgenerated)
+	/* A text comes back from such a column as a binary message. */
+	if (field == QLOG_TABLE_PAYLOAD && type == BYTEAOID)
+	{
+		table->may_alter = true;
+		table->shows_any = false;
+	}
+
+	/* A domain or a modifier may round a value, and pg_dump leaves out a generated column. */
+	if (type != column->atttypid || column->atttypmod >= 0 || column->attgenerated)
 		table->may_alter = true;
 
 	/* A delay counts from the restore. */
@@ -186,10 +194,22 @@ dump_is_exact(const DumpTable *table)
 	return table->fields == WHOLE_MESSAGE && table->shows_any && !table->may_alter;
 }
 
-bool
-qlog_table_is_exact(Oid table)
+/* May a restore through the table change a value that the other one keeps as it was? */
+static bool
+dump_alters_more(const DumpTable *table, const DumpTable *other)
 {
-	return table == qlog_table_of_pgmq() || dump_is_exact(dump_describe(table, NIL));
+	return table->may_alter || (table->respelled & other->fields & ~other->respelled) != 0;
+}
+
+bool
+qlog_table_covers(Oid table, Oid other)
+{
+	const DumpTable *own;
+
+	if (table == qlog_table_of_pgmq())
+		return true;
+	own = dump_describe(table, NIL);
+	return own->fields == WHOLE_MESSAGE && !dump_alters_more(own, dump_describe(other, NIL));
 }
 
 /* pg_dump leaves out temporary tables and those of extensions. */
@@ -249,13 +269,13 @@ dump_names_queue(const DumpTable *table, const char *queue)
 }
 
 bool
-qlog_table_has_rival(const List *tables, Oid table, const char *queue)
+qlog_table_covers_rival(const List *tables, Oid table, const char *queue)
 {
 	for (int i = 0; i < list_length(tables); i++)
 	{
 		const DumpTable *other = list_nth(tables, i);
 
-		if (other->oid != table && dump_names_queue(other, queue))
+		if (other->oid != table && dump_names_queue(other, queue) && qlog_table_covers(table, other->oid))
 			return true;
 	}
 	return false;
@@ -355,7 +375,7 @@ dump_why_left_out(const DumpTable *table, const DumpTable *other, const QlogQueu
 	 */
 	if (other->is_of_pgmq)
 		return "The queue belongs to pgmq, and the table's owner lacks the privilege pop on it.";
-	if (table->fields != WHOLE_MESSAGE && other->fields == WHOLE_MESSAGE)
+	if (table->fields != WHOLE_MESSAGE)
 		return "It lacks columns, and its owner lacks the privilege pop on the queue.";
 	return NULL;
 }
@@ -370,7 +390,7 @@ dump_may_displace(const DumpTable *table, const DumpTable *other, const QlogQueu
 	/* With the same columns, jsonb still rewrites a payload, and leaves out some messages. */
 	bool		keeps_less = (other->fields & ~table->fields) != 0 || (other->shows_any && !table->shows_any);
 
-	if (table->may_alter && dump_gives_way(table, other, queue))
+	if (dump_alters_more(table, other) && dump_gives_way(table, other, queue))
 		keeps_less = true;
 	if ((table->fields & other->fields & FIELD(DEDUP_ID)) == 0 || !keeps_less)
 		return false;

@@ -29,8 +29,8 @@ extern QlogDumpPart qlog_table_dump_queue(Oid table, const QlogListed *queue);
 /* Warn that a second table brings the messages of a queue. */
 extern void qlog_table_warn_of_copies(QlogName queue, Oid first, Oid second);
 
-/* Does a restore through this table keep every message as it was? */
-extern bool qlog_table_is_exact(Oid table);
+/* Has the table all columns, and does a restore through it keep all that one through the other table would? */
+extern bool qlog_table_covers(Oid table, Oid other);
 
 /* Return the table through which the extension pgmq dumps its messages, or InvalidOid. */
 extern Oid	qlog_table_of_pgmq(void);
@@ -38,8 +38,8 @@ extern Oid	qlog_table_of_pgmq(void);
 /* List the tables that a dump may include, and whose rows a restore can push. */
 extern List *qlog_table_list_loadable(MemoryContext memory);
 
-/* Has such a list another table for the queue? */
-extern bool qlog_table_has_rival(const List *tables, Oid table, const char *queue);
+/* Has such a list another table for the queue, which this one covers? */
+extern bool qlog_table_covers_rival(const List *tables, Oid table, const char *queue);
 
 /* Name each queue that has several tables, with these and the one to dump. Returns NULL if there is none. */
 extern const char *qlog_table_describe_rivals(void);

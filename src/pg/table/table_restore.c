@@ -39,6 +39,7 @@ typedef struct RestoredQueue
 	/* The table that brings rows now. With --inserts, it has a statement for each. */
 	Oid			current;
 	MarkOrder	order;			/* by which the marks are sorted for it, or NULL */
+	bool		is_covered;		/* by the source, so its rows may be skipped */
 	bool		has_skipped;
 	bool		has_pushed;
 } RestoredQueue;
@@ -49,7 +50,7 @@ static struct
 	MemoryContext memory;
 	uint64		number;			/* see qlog_restore_number */
 	HTAB	   *queues;			/* of RestoredQueue */
-	List	   *tables;			/* for qlog_table_has_rival */
+	List	   *tables;			/* for qlog_table_covers_rival */
 	uint32		nmarks;
 	SubTransactionId marked_in; /* the highest one of this transaction that has added a mark */
 }			restored;
@@ -129,7 +130,8 @@ restore_queue(Oid table, QlogName name)
 	queue->has_skipped = false;
 	queue->has_pushed = false;
 	if (queue->nmarks == 0)
-		queue->source = qlog_table_has_rival(restored.tables, table, queue->name) && qlog_table_is_exact(table) ? table : InvalidOid;
+		queue->source = qlog_table_covers_rival(restored.tables, table, queue->name) ? table : InvalidOid;
+	queue->is_covered = queue->nmarks > 0 && queue->source != table && qlog_table_covers(queue->source, table);
 	return queue;
 }
 
@@ -211,7 +213,7 @@ restore_repeats(RestoredQueue *queue, const QlogRestoredRow *row)
 	Mark		wanted = restore_mark(row);
 
 	/* A dedup id says more than a payload, and the push looks at it. */
-	if (queue->nmarks == 0 || queue->source == queue->current || (row->id == NULL && row->has_dedup_id))
+	if (queue->nmarks == 0 || !queue->is_covered || (row->id == NULL && row->has_dedup_id))
 		return false;
 	if (queue->order == NULL)
 	{

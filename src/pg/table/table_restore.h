@@ -3,10 +3,10 @@
  *		Restoring a queue whose messages several tables of a dump bring (table_dump.h).
  *
  * A dump cannot know which tables will follow, but a restore knows which have come. If a queue has several tables, the
- * session remembers the messages of the first that keeps them exactly. A row of a further table is skipped if it repeats
+ * session remembers the messages of the first that covers another one. A row of a covered table is skipped if it repeats
  * one of these. Any other row is pushed, so a doubt leads to a second copy, and never to a loss.
  *
- * The session forgets the messages when it begins another restore, and when a rollback undoes any of them.
+ * The session forgets the messages when it begins another restore or a load, and when a rollback undoes any of them.
  */
 #ifndef QLOG_TABLE_TABLE_RESTORE_H
 #define QLOG_TABLE_TABLE_RESTORE_H

@@ -121,6 +121,30 @@ subtest "a stranger's table with all columns that comes first" => sub {
 	$node->sql('drop foreign table a_whole');
 };
 
+subtest "a stranger's table beside an owner's that is not exact" => sub {
+	my $jsonb = $whole =~ s/json/jsonb/gr;
+	my %columns_of = (equal => [ 'payload json', 'payload json' ], fewer => [ 'payload json, headers json', 'payload json' ], jsonb => [ $jsonb, $jsonb ]);
+	my %wanted = (charges => $once);
+	my @tables;
+
+	foreach my $kind (sort keys %columns_of)
+	{
+		foreach my $place (qw(a z))
+		{
+			my $queue = "${kind}_$place";
+
+			$node->sql(qq{set role billing; select queue_push('$queue', '1', dedup_id => 'one'), queue_push('$queue', '2')});
+			add_table("m_$queue", 'billing', $queue, $columns_of{$kind}[0]);
+			add_table("${place}_$queue", 'web', $queue, $columns_of{$kind}[1]);
+			push @tables, "m_$queue", "${place}_$queue";
+			$wanted{$queue} = '1 2';
+		}
+	}
+	is_deeply((dump_and_restore())[2], \%wanted, 'doubles no message');
+	is($node->safe_psql("copy_$copies", q{select count(dedup_id) from qlog_messages where queue ~ 'jsonb'}), 2, 'and costs no dedup id');
+	$node->sql('drop foreign table ' . join ', ', @tables);
+};
+
 subtest 'a table for loads behind the table for dumps' => sub {
 	add_table('z_load', 'billing', 'charges', 'partition text, dedup_id text, payload text');
 	is_deeply([ (dump_and_restore())[ 1, 2 ] ], [ [ skipped('z_load') ], { charges => $once } ], 'is skipped');
@@ -152,6 +176,14 @@ subtest 'a session skips only what its restore has brought' => sub {
 
 		$session->query($_) foreach @statements;
 		is($node->sql(q{select string_agg(payload, ' ' order by payload) from further}), $wanted, $name);
+		$node->sql(q{select queue_drop('merged')});
+	}
+
+	my %messages_after = ('(payload) from stdin' => 2, '(payload) from stdin csv' => 3, 'from stdin' => 3, '(payload) from stdin where true' => 3);
+	foreach my $form (sort keys %messages_after)
+	{
+		$node->safe_psql('postgres', "$begins; $first; copy public.further $form;\n1\n\\.\n");
+		is($node->sql('select count(*) from further'), $messages_after{$form}, "only a COPY as in a dump: $form");
 		$node->sql(q{select queue_drop('merged')});
 	}
 	$node->sql('drop foreign table first, further; drop table ids');
