@@ -3,6 +3,7 @@
 import json
 import signal
 import threading
+import time
 
 import psycopg
 
@@ -31,7 +32,8 @@ def work(lease, payload):
 while not stopping.is_set():
     message = db.execute("SELECT lease_id, payload FROM queue_pop('jobs')").fetchone()
     if message is None:
-        stopping.wait(0.05)
+        # Event.wait() takes a lock for which the signal's handler could wait for ever.
+        time.sleep(0.05)
         continue
     try:
         work(*message)
