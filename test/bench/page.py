@@ -3,6 +3,7 @@
 Usage: python3 test/bench/page.py DIRECTORY_OF_RESULTS
 
 A directory with only some cases, such as "ceilings", renews their figures and leaves all others as they are.
+The figures of the README need the cases push, variants, pop, standby and picture.
 """
 import json
 import re
@@ -229,6 +230,18 @@ def stream_blocks() -> dict[str, str]:
                                  for side, times in RESULTS["stream latency"].items()))}
 
 
+def shape_blocks() -> dict[str, str]:
+    return {
+        "headlines": table(["work", "messages a second", "vs. a SKIP LOCKED table", "vs. pgmq"],
+                           ([label, rate(at, "qlog"), *(against(at, "qlog", peer).partition(" ")[0] for peer in ("table", "pgmq"))]
+                            for label, at in HEADLINES)),
+        "shapes": table(["work", "messages a second", "vs. the table", "vs. pgmq", "vs. PgQue", "vs. Redis"],
+                        ([label, rate(at, side), *(against(at, side, peer) for peer in ("table", "pgmq", "pgque", "redis"))]
+                         for label, at, side in SHAPES + STANDBY)) + f"\n\n{origin('push')}",
+        "commit": (f"A lone client makes {rate('push 1', 'smallest commit')} of the smallest durable commits a second, "
+                   "which only write an empty record to the WAL.")}
+
+
 def call_blocks() -> dict[str, str]:
     setup, steady = RESULTS["setup"], RESULTS["steady"]
     absent = [name for name, side in (("pgmq", "pgmq"), ("PgQue", "pgque"), ("Redis", "redis")) if side not in RESULTS["push 1"]]
@@ -239,14 +252,6 @@ def call_blocks() -> dict[str, str]:
                   f"The systems took {setup['reps']} turns each, of {setup['secs']} s after a second of warming up."
                   + trial_warning(setup)
                   + "".join(f" {name} was not at hand and is left out." for name in absent)),
-        "headlines": table(["work", "messages a second", "vs. a SKIP LOCKED table", "vs. pgmq"],
-                           ([label, rate(at, "qlog"), *(against(at, "qlog", peer).partition(" ")[0] for peer in ("table", "pgmq"))]
-                            for label, at in HEADLINES)),
-        "shapes": table(["work", "messages a second", "vs. the table", "vs. pgmq", "vs. PgQue", "vs. Redis"],
-                        ([label, rate(at, side), *(against(at, side, peer) for peer in ("table", "pgmq", "pgque", "redis"))]
-                         for label, at, side in SHAPES + STANDBY)),
-        "commit": (f"A lone client makes {rate('push 1', 'smallest commit')} of the smallest durable commits a second, "
-                   "which only write an empty record to the WAL."),
         "layouts": table(["pushes to", "vs. the table"], ([label, against(at, side, "table")] for label, at, side in LAYOUTS)),
         "interface": pairs(INTERFACE),
         "steady": table(["figure", "qlog", "table"],
@@ -275,8 +280,8 @@ def over_time(title: str, series: dict[str, list[float]], step: float, **more: A
     return Panel(title, points, end, {at: f"{at:g} s" for at in linear_ticks(end) if at <= end}, **more)
 
 
-def plots() -> dict[str, str]:
-    picture, steady = RESULTS["picture"], RESULTS["steady"]
+def shape_plots() -> dict[str, str]:
+    picture = RESULTS["picture"]
     before, during, _ = picture["phases"]
     pushes = {system: {i + 0.5: RESULTS[f"push {n}"][system] for i, n in enumerate(CLIENTS)}
               for system in ("qlog", "table", "pgmq", "redis", "SELECT 1") if system in RESULTS["push 1"]}
@@ -287,11 +292,15 @@ def plots() -> dict[str, str]:
                          over_time("", {side: picture[side] for side in ("qlog", "table")}, 1, band=(before, before + during, "an old snapshot is open"))),
         "push": lines("Single durable pushes, and the ceiling of any statement",
                       Panel("calls a second", pushes, len(CLIENTS), {i + 0.5: label for i, label in enumerate(CLIENTS.values())}, logarithmic=True)),
-        "ratios": bars("qlog's rate divided by that of a peer", ratios),
-        "steady": lines("Steady work at one rate", *(
-            over_time(title, {side: steady[side][figure] for side in ("qlog", "table")}, steady["window"], logarithmic=figure.startswith("p99"))
-            for title, figure in ((f"p99 of a round in each {steady['window']} s, ms", "p99 by window"),
-                                  ("disk in use without the WAL, MB", "disk by window"))))}
+        "ratios": bars("qlog's rate divided by that of a peer", ratios)}
+
+
+def steady_plot() -> str:
+    steady = RESULTS["steady"]
+    return lines("Steady work at one rate", *(
+        over_time(title, {side: steady[side][figure] for side in ("qlog", "table")}, steady["window"], logarithmic=figure.startswith("p99"))
+        for title, figure in ((f"p99 of a round in each {steady['window']} s, ms", "p99 by window"),
+                              ("disk in use without the WAL, MB", "disk by window"))))
 
 
 def main(directory: str) -> None:
@@ -343,9 +352,12 @@ def main(directory: str) -> None:
         if "overhead" in RESULTS:
             texts["overhead"] = (f"Statements without queues take up to {max(RESULTS['overhead'].values()):.1%} more instructions than without the library. "
                                  + origin("overhead"))
+        if "push" in SETUPS:
+            texts.update(shape_blocks())
+            pictures.update(shape_plots())
         if "steady" in RESULTS or not texts:
             texts.update(call_blocks() | size_blocks())
-            pictures = plots()
+            pictures["steady"] = steady_plot()
     except KeyError as missing:
         sys.exit(f"{directory} lacks the figure {missing}. Run all default cases.")
     for name, svg in pictures.items():
