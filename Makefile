@@ -331,7 +331,8 @@ build/qlog_load: src/load/command.sh qlog.control
 	chmod +x $@
 
 # One script from the modules in src/move, each after those that it imports.
-move_modules = __init__ tools server state schemas replication unreplicated queues checks steps __main__
+move_modules = __init__ tools server state schemas replication unreplicated views row_security queues \
+	identity structure values cron differences checks steps __main__
 build/qlog_move: $(move_modules:%=src/move/%.py) qlog.control
 	@mkdir -p $(@D)
 	sed '/^from \..*($$/,/^)/d; /^from \./d; s/@version@/$(version)/' $(filter %.py,$^) >$@

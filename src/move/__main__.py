@@ -6,12 +6,19 @@ import time
 from typing import NoReturn
 
 from . import VERSION
-from .checks import check_before_downtime, check_before_preparing, check_rehearsal
+from .checks import (
+    check_before_downtime,
+    check_before_preparing,
+    check_before_resuming,
+    check_rehearsal,
+)
+from .cron import remind_of_cron
 from .queues import require_blue_unchanged
 from .replication import catch_up
+from .server import connection_statements, worker_statements
 from .state import Move, lock_working_directory
-from .steps import STEPS, go_back, run_steps
-from .tools import Failure, say
+from .steps import STEPS, go_back, open_limits, run_steps
+from .tools import Failure, listed, say
 
 USAGE = """\
 qlog_move moves a cluster with its queues from a running server, blue, to a new one, green.
@@ -23,7 +30,7 @@ Run it on green's host, as the user that runs PostgreSQL, and always in the same
 It keeps its progress there. If a command fails or is interrupted, run it again.
 
 Commands:
-  check      look for obstacles, and change nothing on the servers
+  check      look for obstacles, and change no data
   prepare    close green, and replicate blue to it, while the application runs
   switch     stop blue, copy its queues, and open green
   back       give up the move and reopen blue, unless green has opened
@@ -90,7 +97,7 @@ def check(move: Move) -> None:
         )
     if move.begun:
         require_prepared(move)
-        check_before_downtime(move)
+        check_before_downtime(move, is_switching=False)
     else:
         check_before_preparing(move)
     say(f'Nothing stands in the way of "qlog_move {"switch" if move.begun else "prepare"}".')
@@ -114,15 +121,32 @@ def switch_while_closed(move: Move) -> None:
     require_prepared(move)
     if "close_blue" not in move.begun:
         say("checking both servers before the downtime")
-        check_before_downtime(move)
+        check_before_downtime(move, is_switching=True)
         catch_up(move)
+    elif "stop_blue" not in move.done:
+        check_before_resuming(move)
     run_steps(move, "take_over")
 
 
+def say_what_copies_need(move: Move) -> None:
+    limits = open_limits(move)
+    say(
+        "A standby or backup that is made while green is closed runs no job. Once green is open, "
+        "run this on each such standby, and after each restore of such a backup:"
+        + listed(worker_statements(limits["handler_workers"]))
+    )
+    say(
+        "A restore that ends before green's opening also needs:"
+        + listed(connection_statements(limits["connections"]))
+    )
+
+
 def switch(move: Move, keeps_closed: bool) -> None:
+    may_have_copies = "take_over" in move.done
     switch_while_closed(move)
     if "open_green" not in move.begun:
         if keeps_closed:
+            say_what_copies_need(move)
             say(
                 "Green has everything, and is closed. "
                 'Run "qlog_move switch" to open it, or "qlog_move back".'
@@ -130,6 +154,9 @@ def switch(move: Move, keeps_closed: bool) -> None:
             return
         require_blue_unchanged(move)
     run_steps(move, "open_green")
+    if may_have_copies:
+        say_what_copies_need(move)
+    remind_of_cron(move.green)
     say(
         f"Green is open after a downtime of {downtime(move)}. "
         "Start the application on green, and leave blue stopped."

@@ -1,8 +1,11 @@
-"""Finds what would make a move fail or lose something. Nothing here changes a server."""
+"""Finds what would make a move fail or lose something. Nothing here changes any data."""
 
 import os
 from typing import Iterable, Iterator
 
+from .cron import cron_problems
+from .differences import difference_problems
+from .identity import identity_problems, warn_of_insert_only_tables
 from .queues import (
     GO_BACK,
     SITES,
@@ -13,18 +16,10 @@ from .queues import (
     require_no_messages,
 )
 from .replication import SLOTS, TABLES, lacking_tables, subscribed_databases
-from .schemas import RELATIONS, require_same_schemas
+from .schemas import RELATIONS, definition_problems
 from .server import Server
 from .state import Move
 from .tools import Failure, attempt, listed, warn
-
-HAS_KEY = """EXISTS (
-    SELECT FROM pg_index
-    WHERE indrelid = relations.oid AND indisvalid AND indimmediate
-      AND CASE relreplident WHEN 'd' THEN indisprimary WHEN 'i' THEN indisreplident END)"""
-
-# PostgreSQL refuses UPDATE and DELETE on such a table as soon as it is published.
-LACKS_IDENTITY = f"NOT is_qlogs AND relreplident <> 'f' AND NOT {HAS_KEY}"
 
 # qlog's directory keeps the values that these had at its first start.
 FIXED_SETTINGS = ("qlog.shards", "qlog.directory_layout")
@@ -165,17 +160,6 @@ def extension_problems(blue: Server, green: Server) -> Iterator[str]:
                     warn(difference)
 
 
-def identity_problems(blue: Server) -> Iterator[str]:
-    for database in blue.databases():
-        for table in blue.column(
-            f"SELECT name FROM {TABLES} AND {LACKS_IDENTITY} ORDER BY name", database
-        ):
-            yield (
-                f'Give table {table} in database "{database}" a primary key or REPLICA IDENTITY '
-                "FULL. Otherwise its updates would fail during the move."
-            )
-
-
 def cluster_problems(blue: Server, green: Server) -> Iterator[str]:
     for database in blue.column(
         "SELECT datname FROM pg_database WHERE NOT datallowconn AND datname <> 'template0'"
@@ -186,6 +170,16 @@ def cluster_problems(blue: Server, green: Server) -> Iterator[str]:
             "Green has a standby, which would lack the queues. "
             "Make green's standbys after the switch."
         )
+
+
+def databases_without_slot(move: Move) -> set[str]:
+    with_slot = move.blue.column(f"SELECT database FROM {SLOTS} AND wal_status <> 'lost'")
+    return set(subscribed_databases(move)) - set(with_slot)
+
+
+def can_be_compared(move: Move) -> bool:
+    has_all_databases = set(move.notes["databases"]) <= set(move.blue.databases())
+    return has_all_databases and not databases_without_slot(move)
 
 
 def replication_problems(move: Move) -> Iterator[str]:
@@ -201,8 +195,7 @@ def replication_problems(move: Move) -> Iterator[str]:
                 f'Table {table} in database "{database}" is not replicated. '
                 'Drop it, or create it on green too and run "qlog_move prepare".'
             )
-    with_slot = move.blue.column(f"SELECT database FROM {SLOTS} AND wal_status <> 'lost'")
-    for database in set(subscribed_databases(move)) - set(with_slot):
+    for database in databases_without_slot(move):
         yield f'Blue has lost the replication slot of database "{database}". {GO_BACK}'
     for name in move.blue.column("SELECT gid FROM pg_prepared_xacts"):
         yield f'Commit or roll back the prepared transaction "{name}" on blue.'
@@ -227,8 +220,10 @@ def check_before_preparing(move: Move) -> None:
             *extension_problems(blue, green),
             *identity_problems(blue),
             *cluster_problems(blue, green),
+            *cron_problems(move),
         ]
     )
+    warn_of_insert_only_tables(blue)
     require_no_messages(move)
     left_behind = blue.column("""
         SELECT format('subscription %I', subname) FROM pg_subscription
@@ -237,15 +232,16 @@ def check_before_preparing(move: Move) -> None:
         warn(f"green will not have blue's {name}")
 
 
-def check_before_downtime(move: Move) -> None:
+def check_before_downtime(move: Move, is_switching: bool) -> None:
     blue, green = move.blue, move.green
     blue.connect()
     green.connect()
-    refuse(
-        [*server_problems(blue, green), *cluster_problems(blue, green), *replication_problems(move)]
-    )
+    refuse(server_problems(blue, green))
+    problems = [*cluster_problems(blue, green), *replication_problems(move)]
+    if not problems or can_be_compared(move):
+        problems += [*difference_problems(move, is_switching), *definition_problems(move)]
+    refuse(problems)
     require_no_messages(move)
-    require_same_schemas(move)
 
     # This fails if qlog is out of service on blue.
     # Transactions that are committing end with blue's restart.
@@ -254,6 +250,14 @@ def check_before_downtime(move: Move) -> None:
         for queue in ask_qlog(blue, "qlog_upgrade_check()")[0]
         if queue["problem"] and "committing" not in queue["problem"]
     )
+
+
+def check_before_resuming(move: Move) -> None:
+    """A superuser may have migrated the closed blue since the switch was interrupted."""
+    move.blue.start()
+    move.green.start()
+    if can_be_compared(move):
+        refuse(difference_problems(move, is_switching=True))
 
 
 def check_rehearsal(blue: Server) -> None:

@@ -1,10 +1,11 @@
 """The logical replication: a publication, slot and subscription for each database with tables."""
 
+import time
 from typing import Callable, Optional
 
 from .schemas import RELATIONS
 from .state import Move
-from .tools import Failure, literal, say, wait_while
+from .tools import Failure, literal, parameters_of, say, wait_while, with_parameters
 
 # The definitions of the queues come with qlog's directory.
 # Their table would bring back the queues that are dropped meanwhile.
@@ -16,21 +17,37 @@ IS_PUBLISHED = (
     "oid IN (SELECT prrelid FROM pg_publication_rel JOIN pg_publication p ON p.oid = prpubid "
     "WHERE pubname = 'qlog_move')"
 )
+SUBSCRIBED = """SELECT datname FROM pg_subscription JOIN pg_database d ON d.oid = subdbid
+                WHERE subname = 'qlog_move'"""
 SLOTS = "pg_replication_slots WHERE slot_name ~ '^qlog_move_[0-9]+$'"
 
 # A subscription also fails for passing reasons, such as a lack of slots,
 # and then tries again by itself.
 ERRORS_WITHOUT_PROGRESS = 10
 
+# PostgreSQL does not count each failed connection as an error, so only time reveals those.
+SECONDS_TO_CONNECT = 30
+
+TIMEOUTS = (
+    "statement_timeout",
+    "lock_timeout",
+    "idle_in_transaction_session_timeout",
+    "idle_session_timeout",
+)
+SEE_LOG = "Green's log has the reason. Remove it, and run the command again."
+
+
+class ReplicationFailure(Failure):
+    """Green has stopped following blue."""
+
 
 def subscribed_databases(move: Move) -> list[str]:
-    return move.green.column(
-        "SELECT datname FROM pg_subscription JOIN pg_database d ON d.oid = subdbid "
-        "WHERE subname = 'qlog_move' ORDER BY d.oid"
-    )
+    return move.green.column(f"{SUBSCRIBED} ORDER BY d.oid")
 
 
-def wait_for_subscriptions(move: Move, remaining: Callable[[], int], unit: str) -> None:
+def wait_for_subscriptions(
+    move: Move, remaining: Callable[[], int], unit: str, patience: int = ERRORS_WITHOUT_PROGRESS
+) -> None:
     """Waits until nothing remains, and fails if green's subscriptions keep failing."""
     errors_at: dict[int, int] = {}
 
@@ -44,14 +61,33 @@ def wait_for_subscriptions(move: Move, remaining: Callable[[], int], unit: str) 
                 "FROM pg_stat_subscription_stats;"
             )
         )
-        if errors - errors_at.setdefault(left, errors) >= ERRORS_WITHOUT_PROGRESS:
-            raise Failure(
-                "the replication keeps failing",
-                "Green's log has the reason. Remove it, and run the command again.",
-            )
+        if errors - errors_at.setdefault(left, errors) >= patience:
+            raise ReplicationFailure("the replication keeps failing", SEE_LOG)
         return f"{unit}: {left}"
 
     wait_while(obstacle)
+
+
+def without_timeouts(move: Move, address: str) -> str:
+    """A timeout of blue would end the first copy of a large table again and again."""
+    newer = ["transaction_timeout"] if move.blue.major_version() >= 17 else []
+    added = " ".join(f"-c {name}=0" for name in [*TIMEOUTS, *newer])
+    given = parameters_of(address).get("options", "")
+    return address if added in given else with_parameters(address, options=f"{given} {added}")
+
+
+def refresh_subscription(move: Move, database: str) -> None:
+    # An older qlog_move may have made the subscription.
+    address = move.green.sql(
+        """SELECT subconninfo FROM pg_subscription JOIN pg_database d ON d.oid = subdbid
+           WHERE subname = 'qlog_move' AND datname = current_database();""",
+        database,
+    )
+    move.green.sql(
+        f"""ALTER SUBSCRIPTION qlog_move CONNECTION {literal(without_timeouts(move, address))};
+            ALTER SUBSCRIPTION qlog_move REFRESH PUBLICATION;""",
+        database,
+    )
 
 
 def subscribe(move: Move, database: str) -> None:
@@ -69,6 +105,7 @@ def subscribe(move: Move, database: str) -> None:
     address = blue.address(
         database, host=blue.facts["host"], port=blue.facts["port"], user=blue.facts["user"]
     )
+    address = without_timeouts(move, address)
     move.green.sql(
         f"CREATE SUBSCRIPTION qlog_move CONNECTION {literal(address)} PUBLICATION qlog_move "
         f"WITH (create_slot = false, slot_name = {slot});",
@@ -85,7 +122,7 @@ def replicate_database(move: Move, database: str, is_subscribed: bool) -> None:
         database,
     )
     if is_subscribed:
-        move.green.sql("ALTER SUBSCRIPTION qlog_move REFRESH PUBLICATION;", database)
+        refresh_subscription(move, database)
     else:
         subscribe(move, database)
     wait_for_subscriptions(
@@ -164,6 +201,68 @@ def catch_up(move: Move) -> str:
         "bytes of WAL that green has still to apply",
     )
     return end
+
+
+def await_commits(move: Move, patience: int = ERRORS_WITHOUT_PROGRESS) -> None:
+    """Waits until green has all that is visible on blue. This needs no checkpoint."""
+    # The commit of this transaction makes blue flush its WAL beyond that position.
+    end = move.blue.sql("SELECT pg_current_wal_insert_lsn() FROM pg_current_xact_id();")
+    if disabled := move.green.column(f"{SUBSCRIBED} AND NOT subenabled"):
+        raise ReplicationFailure(
+            "the replication is disabled in these databases: " + ", ".join(disabled),
+            "Run ALTER SUBSCRIPTION qlog_move ENABLE in each of them on green.",
+        )
+    seconds_between_attempts = int(move.green.setting("wal_retrieve_retry_interval")) / 1000
+    last_connected = time.monotonic()
+
+    def remaining() -> int:
+        nonlocal last_connected
+        behind = move.blue.rows(f"""
+            SELECT active, '{end}' - confirmed_flush_lsn AS bytes
+            FROM {SLOTS} AND confirmed_flush_lsn < '{end}'""")
+        if all(slot["active"] for slot in behind):
+            last_connected = time.monotonic()
+        elif time.monotonic() - last_connected > SECONDS_TO_CONNECT + seconds_between_attempts:
+            raise ReplicationFailure("the replication has stopped", SEE_LOG)
+        return max((int(slot["bytes"]) for slot in behind), default=0)
+
+    wait_for_subscriptions(move, remaining, "bytes of WAL that green has still to apply", patience)
+
+
+def plan_new_copy(move: Move, database: str, table: str) -> None:
+    """Has the next "prepare" copy a table again."""
+    planned = move.notes.get("new_copies", [])
+    if [database, table] not in planned:
+        move.note("new_copies", [*planned, [database, table]])
+
+
+def discard_bad_copies(move: Move) -> None:
+    """Makes the planned tables on green as empty and unknown to the replication as new ones."""
+    planned = move.notes.get("new_copies", [])
+    if not planned:
+        return
+    for database, table in planned:
+        move.blue.sql(
+            f"""SELECT format('ALTER PUBLICATION qlog_move DROP TABLE ONLY %s', name)
+                FROM {TABLES} AND {IS_PUBLISHED} AND name = {literal(table)} \\gexec""",
+            database,
+        )
+        refresh_subscription(move, database)
+
+    # No earlier change of these tables may arrive after they are emptied.
+    await_commits(move)
+
+    # A foreign key forbids TRUNCATE. With this setting, it neither forbids nor spreads a DELETE.
+    for database, table in planned:
+        say(f"  {table} in {database} is copied again")
+        move.green.sql(
+            f"""SET session_replication_role = replica;
+                SELECT format('DELETE FROM ONLY %s', name), format('VACUUM %s', name)
+                FROM {TABLES} AND name = {literal(table)}
+                 AND oid NOT IN (SELECT srrelid FROM pg_subscription_rel) \\gexec""",
+            database,
+        )
+    move.note("new_copies", [])
 
 
 def unsubscribe(move: Move) -> None:

@@ -4,13 +4,13 @@ import difflib
 import hashlib
 import os
 import re
-from typing import Optional
+from typing import Iterator, Optional
 
 from .state import Move
-from .tools import Failure, identifier, listed, literal, run, say, warn
+from .tools import identifier, listed, literal, run, say, warn
 
 DUMP_FILE = "qlog_move.dump"
-CHANGED_LINES_SHOWN = 40
+
 
 # The tables and sequences of users and extensions.
 # `is_qlogs` is true for those of qlog's own extensions.
@@ -130,7 +130,7 @@ def copy_schemas(move: Move) -> None:
             move.save()
 
 
-def require_same_schemas(move: Move) -> None:
+def definition_problems(move: Move) -> Iterator[str]:
     changes = []
     for database, before in [(None, move.notes["globals"]), *move.notes["databases"].items()]:
         # The first two lines of a diff name its files.
@@ -138,11 +138,11 @@ def require_same_schemas(move: Move) -> None:
         changes += [f"{database or 'roles'}: {line}" for line in diff if not line.startswith("@@")]
     if not changes:
         return
-    if len(changes) > CHANGED_LINES_SHOWN:
-        changes[CHANGED_LINES_SHOWN:] = [f"and {len(changes) - CHANGED_LINES_SHOWN} more lines"]
-    message = "blue's definitions have changed since they were copied:" + listed(changes)
-    if not move.accepts_changes:
-        raise Failure(
-            message, "Undo the changes. Or make them on green too, and add --accept-schema-changes."
-        )
-    warn(message)
+    if move.accepts_changes:
+        warn("blue's definitions have changed since they were copied:" + listed(changes))
+        return
+    yield (
+        "Blue's definitions have changed since they were copied. Undo the changes. "
+        "Or make them on green too, and add --accept-schema-changes."
+    )
+    yield from (f"  {change}" for change in changes)

@@ -5,10 +5,19 @@ import os
 import shlex
 import subprocess
 import time
-import urllib.parse
 from typing import Any, Optional
 
-from .tools import Failure, attempt, identifier, listed, literal, run, wait_while, warn
+from .tools import (
+    Failure,
+    attempt,
+    identifier,
+    listed,
+    literal,
+    run,
+    wait_while,
+    warn,
+    with_parameters,
+)
 
 Row = dict[str, Any]
 
@@ -19,9 +28,16 @@ FACTS_QUERY = """
            pg_get_userbyid(10) AS first_superuser,
            (SELECT setting FROM pg_config WHERE name = 'BINDIR') AS bindir,
            (SELECT json_object_agg(name, setting) FROM pg_settings
-            WHERE name ~ '^(qlog[.]|max_)'
+            WHERE name ~ '^(qlog[.]|cron[.]|max_)'
                OR name IN ('data_directory', 'wal_level', 'server_version_num',
-                           'shared_preload_libraries')) AS settings"""
+                           'shared_preload_libraries',
+                           'wal_retrieve_retry_interval')
+           ) AS settings"""
+
+# With these settings, both servers print a value alike.
+TEXT_SETTINGS = """
+    SET datestyle = ISO; SET intervalstyle = postgres; SET timezone = UTC; SET lc_monetary = 'C';
+    SET extra_float_digits = 3; SET bytea_output = hex;"""
 
 # The exit statuses of pg_isready and of pg_ctl status.
 ACCEPTS, STARTS_OR_STOPS = 0, 1
@@ -29,6 +45,18 @@ IS_RUNNING, IS_STOPPED = 0, 3
 
 # How long a server may show no reaction after its command to start or stop has returned.
 SECONDS_TO_REACT = 10
+
+
+def connection_statements(limits: dict[str, int]) -> list[str]:
+    return [
+        f"ALTER DATABASE {identifier(name)} CONNECTION LIMIT {limit};"
+        for name, limit in limits.items()
+    ]
+
+
+def worker_statements(handler_workers: Optional[str]) -> list[str]:
+    value = "DEFAULT" if handler_workers is None else literal(handler_workers)
+    return [f"ALTER SYSTEM SET qlog.max_handler_workers = {value};", "SELECT pg_reload_conf();"]
 
 
 class Server:
@@ -40,22 +68,9 @@ class Server:
         self.first_database = "postgres"
 
     def address(self, database: Optional[str] = None, **parameters: str) -> str:
-        """Returns the operator's connection string or URI for a database.
-        libpq takes the last value of each parameter.
-        """
-        given = self.options[self.name]
-        parameters["dbname"] = database or self.first_database
-        if given.startswith(("postgresql://", "postgres://")):
-            return (
-                given
-                + ("&" if "?" in given else "?")
-                + urllib.parse.urlencode(parameters, quote_via=urllib.parse.quote)
-            )
-        escaped = {
-            key: value.replace("\\", "\\\\").replace("'", "\\'")
-            for key, value in parameters.items()
-        }
-        return given + "".join(f" {key}='{value}'" for key, value in escaped.items())
+        """Returns the operator's connection string or URI for a database."""
+        dbname = database or self.first_database
+        return with_parameters(self.options[self.name], **parameters, dbname=dbname)
 
     def psql(self, database: Optional[str] = None) -> list[str]:
         """Returns a command that runs its input.
@@ -86,14 +101,9 @@ class Server:
             warn(f"{self.name} says:" + listed(result.stderr.splitlines()))
         return result.stdout.removesuffix("\n")
 
-    def rows(self, query: str, database: Optional[str] = None) -> list[Row]:
-        return list(
-            json.loads(
-                self.sql(
-                    f"SELECT coalesce(json_agg(result), '[]') FROM ({query}) AS result;", database
-                )
-            )
-        )
+    def rows(self, query: str, database: Optional[str] = None, settings: str = "") -> list[Row]:
+        script = f"{settings} SELECT coalesce(json_agg(result), '[]') FROM ({query}) AS result;"
+        return list(json.loads(self.sql(script, database)))
 
     def column(self, query: str, database: Optional[str] = None) -> list[str]:
         return [value for row in self.rows(query, database) for value in row.values()]
@@ -253,21 +263,8 @@ class Server:
                     ORDER BY seqno DESC LIMIT 1) AS handler_workers""")[0]
 
     def set_limits(self, connections: dict[str, int], handler_workers: Optional[str]) -> None:
-        script = [
-            f"ALTER DATABASE {identifier(name)} CONNECTION LIMIT {connections[name]};"
-            for name in self.databases()
-            if name in connections
-        ]
-        value = "DEFAULT" if handler_workers is None else literal(handler_workers)
-        self.sql(
-            "\n".join(
-                [
-                    *script,
-                    f"ALTER SYSTEM SET qlog.max_handler_workers = {value};",
-                    "SELECT pg_reload_conf();",
-                ]
-            )
-        )
+        existing = {name: connections[name] for name in self.databases() if name in connections}
+        self.sql("\n".join(connection_statements(existing) + worker_statements(handler_workers)))
 
     def close(self, databases: list[str]) -> None:
         """Ends all sessions and jobs.

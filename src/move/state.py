@@ -11,6 +11,9 @@ from .tools import Failure, inherited_locks
 STATE_FILE = "qlog_move.json"
 STATE_VERSION = 1
 
+# This keeps an older qlog_move from finishing a move whose row security it would not put back.
+STATE_VERSION_WITH_LIFTED_SECURITY = 2
+
 
 def lock_working_directory() -> None:
     descriptor = os.open(".", os.O_RDONLY)
@@ -38,7 +41,8 @@ def read_state() -> dict[str, Any]:
         return {"version": STATE_VERSION, "options": {}}
     except ValueError:
         state = None
-    if not isinstance(state, dict) or state.get("version") != STATE_VERSION:
+    known_versions = (STATE_VERSION, STATE_VERSION_WITH_LIFTED_SECURITY)
+    if not isinstance(state, dict) or state.get("version") not in known_versions:
         raise Failure(
             f"{STATE_FILE} is damaged, or belongs to another version of qlog_move",
             "Restore the file, or use the version that began the move.",

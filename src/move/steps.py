@@ -5,7 +5,8 @@ Each step can be repeated from its beginning until it is done.
 import time
 from typing import Callable, NamedTuple
 
-from .checks import identity_problems, refuse, replication_problems
+from .checks import refuse, replication_problems
+from .identity import identity_problems
 from .queues import (
     adopt_queues,
     copy_queues,
@@ -17,16 +18,20 @@ from .queues import (
 from .replication import (
     SLOTS,
     catch_up,
+    discard_bad_copies,
     replicate_tables,
     subscribed_databases,
     unpublish,
     unsubscribe,
     wait_for_subscriptions,
 )
+from .row_security import lift_forced_security, note_forced_security, restore_forced_security
 from .schemas import RELATIONS, copy_schemas
+from .server import Row
 from .state import Move
 from .tools import Failure, say, warn
-from .unreplicated import copy_unreplicated, refresh_views
+from .unreplicated import copy_unreplicated
+from .views import refresh_views, view_problems
 
 
 def close_green(move: Move) -> None:
@@ -38,6 +43,8 @@ def copy_tables(move: Move) -> None:
     move.blue.connect()
     move.green.start()
     refuse(identity_problems(move.blue))
+    lift_forced_security(move)
+    discard_bad_copies(move)
     replicate_tables(move)
     for database in subscribed_databases(move):
         move.green.sql(
@@ -46,6 +53,11 @@ def copy_tables(move: Move) -> None:
                   AND pg_stat_get_last_analyze_time(oid) IS NULL \\gexec""",
             database,
         )
+
+    # This spares the switch the time of the trial.
+    for database in move.notes["databases"]:
+        for problem in view_problems(move, database):
+            warn(problem)
 
 
 def close_blue(move: Move) -> None:
@@ -62,6 +74,7 @@ def stop_blue(move: Move) -> None:
     end = catch_up(move)
     for database in move.notes["databases"]:
         copy_unreplicated(move, database)
+    note_forced_security(move)
     stop = describe_running_blue(blue)
 
     # A clean stop sends the last rows, but only to the subscriptions that are connected.
@@ -96,15 +109,20 @@ def stop_blue(move: Move) -> None:
 def take_over(move: Move) -> None:
     move.green.start()
     unsubscribe(move)
+    restore_forced_security(move)
     adopt_queues(move)
     for database, views in move.notes.get("materialized_views", {}).items():
         refresh_views(move, database, views)
 
 
+def open_limits(move: Move) -> Row:
+    own, blues = move.notes["green_limits"], move.notes["blue_limits"]
+    return {**own, "connections": {**own["connections"], **blues["connections"]}}
+
+
 def open_green(move: Move) -> None:
     move.green.start()
-    own, blues = move.notes["green_limits"], move.notes["blue_limits"]
-    move.green.set_limits({**own["connections"], **blues["connections"]}, own["handler_workers"])
+    move.green.set_limits(**open_limits(move))
 
 
 class Step(NamedTuple):

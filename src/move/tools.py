@@ -1,9 +1,11 @@
 """Messages, quoting, and the calls of other programs."""
 
 import os
+import re
 import subprocess
 import sys
 import time
+import urllib.parse
 from typing import Callable, Optional, Sequence
 
 # Each tool inherits the lock of the move, so a tool that outlives a killed qlog_move keeps
@@ -34,6 +36,10 @@ TOOL_ENVIRONMENT["PATH"] = os.pathsep.join(
     [os.path.dirname(os.path.realpath(sys.argv[0])), *os.get_exec_path()]
 )
 SECONDS_BETWEEN_REPORTS = 5
+URI_PREFIXES = ("postgresql://", "postgres://")
+
+# One parameter of a connection string: its name, and its value with or without quotes.
+PARAMETER = re.compile(r"(\w+)\s*=\s*(?:'((?:\\.|[^'\\])*)'|((?:\\.|[^\s\\])*))")
 
 
 class Failure(Exception):
@@ -64,6 +70,27 @@ def literal(text: str) -> str:
 
 def identifier(name: str) -> str:
     return '"' + name.replace('"', '""') + '"'
+
+
+def with_parameters(address: str, **parameters: str) -> str:
+    """Extends a connection string or URI. libpq takes the last value of each parameter."""
+    if address.startswith(URI_PREFIXES):
+        separator = "&" if "?" in address else "?"
+        return (
+            address + separator + urllib.parse.urlencode(parameters, quote_via=urllib.parse.quote)
+        )
+    for name, value in parameters.items():
+        escaped = value.replace("\\", "\\\\").replace("'", "\\'")
+        address += f" {name}='{escaped}'"
+    return address
+
+
+def parameters_of(address: str) -> dict[str, str]:
+    if address.startswith(URI_PREFIXES):
+        pairs = [pair.partition("=") for pair in address.partition("?")[2].split("&")]
+        return {name: urllib.parse.unquote(value) for name, _, value in pairs}
+    found = PARAMETER.findall(address)
+    return {name: re.sub(r"\\(.)", r"\1", quoted or bare) for name, quoted, bare in found}
 
 
 def attempt(

@@ -1,12 +1,10 @@
-"""Copies what logical replication leaves out: sequences, unlogged tables,
-large objects and materialized views.
-"""
+"""Copies what logical replication leaves out: sequences, unlogged tables and large objects."""
 
 import os
 
 from .schemas import DUMP_FILE, NO_SCHEMA, RELATIONS, dump_to_file, restore_file
 from .state import Move
-from .tools import Failure, attempt, listed, run, say
+from .tools import run
 
 # The unlogged tables and sequences of qlog_jobs are caches,
 # and some of them hold transaction ids of blue.
@@ -61,29 +59,3 @@ def copy_unreplicated(move: Move, database: str) -> None:
         move.green.sql(move.blue.sql("\n".join(reads), database), database)
     if found["views"]:
         move.notes.setdefault("materialized_views", {})[database] = found["views"]
-
-
-def refresh_views(move: Move, database: str, views: list[str]) -> None:
-    """Fills those of the materialized views that are empty on green.
-    One that reads another succeeds in a later round.
-    """
-    empty = move.green.column(
-        f"SELECT name FROM {RELATIONS} WHERE relkind = 'm' AND NOT relispopulated", database
-    )
-    left = [view for view in views if view in empty]
-    while left:
-        say(f"  materialized views still to refresh in {database}: {len(left)}")
-        results = {
-            view: attempt(
-                move.green.psql(database), f"REFRESH MATERIALIZED VIEW {view}; ANALYZE {view};"
-            )
-            for view in left
-        }
-        failed = [view for view in left if results[view].returncode != 0]
-        if failed == left:
-            raise Failure(
-                f'could not refresh {left[0]} in database "{database}":'
-                + listed(results[left[0]].stderr.splitlines()),
-                "Refresh it on green yourself, and run the command again.",
-            )
-        left = failed

@@ -7,6 +7,7 @@ package QlogBlueGreen;
 use strict;
 use warnings;
 
+use File::Basename qw(dirname);
 use IPC::Run ();
 use PostgreSQL::Test::Utils;
 use QlogOperator;
@@ -15,6 +16,33 @@ use Test::More;
 our @settings = ('fsync = off', 'wal_level = logical', 'max_worker_processes = 30', 'max_logical_replication_workers = 10', 'max_replication_slots = 20',
 	'max_wal_senders = 20', "wal_retrieve_retry_interval = '100ms'", 'qlog.state_memory = 64MB', 'qlog.dedup_memory = 8MB', 'qlog.disk_reserve = 1MB',
 	'max_prepared_transactions = 1', 'qlog.preallocate = 0');
+
+# The options for green's initdb. QLOG_UPGRADE_PG_CONFIG names the pg_config of a newer PostgreSQL, as in long test 160.
+sub newer
+{
+	return map { (install_path => dirname((run_command([ $_, '--bindir' ]))[0])) } $ENV{QLOG_UPGRADE_PG_CONFIG} // ();
+}
+
+# Starts blue and green with further settings.
+sub servers
+{
+	my @further = @_;
+	my @servers = map { $_->set(@settings, @further)->start } QlogOperator->initdb('blue'), QlogOperator->initdb('green', newer());
+	my ($from, $to) = map { int($_->sql('show server_version_num') / 10000) } @servers;
+
+	cmp_ok($from, '<', $to, "the move is from PostgreSQL $from to $to") if $ENV{QLOG_UPGRADE_PG_CONFIG};
+	return @servers;
+}
+
+# Later commands run the qlog_move of this directory.
+sub use_program_in
+{
+	my ($self, $bindir) = @_;
+
+	unlink "$self->{tools}/qlog_move";
+	$self->_install(qlog_move => slurp_file("$bindir/qlog_move"));
+	return $self;
+}
 
 sub _install
 {
@@ -45,7 +73,7 @@ sub between
 	my $self = bless { nodes => [ $blue, $green ], map { $_ => PostgreSQL::Test::Utils::tempdir } qw(tools directory) }, $class;
 	my $bindir = $green->config_data('--bindir');
 
-	$self->_install(qlog_move => slurp_file("$bindir/qlog_move"));
+	$self->use_program_in($bindir);
 	$self->_install(ssh => qq{#!/bin/sh\n[ "\$1" != -- ] || shift\n[ "\$1" = blue-host ] || exit 255\nshift\nexec sh -c "\$*"\n});
 	$self->_install_stand_in(psql => "$bindir/psql");
 	$self->_install_stand_in(rsync => '/usr/bin/rsync');

@@ -9,7 +9,6 @@
 use strict;
 use warnings;
 
-use File::Basename qw(dirname);
 use PostgreSQL::Test::Utils;
 use QlogEveryState;
 use QlogBlueGreen;
@@ -17,13 +16,9 @@ use QlogOperator;
 use QlogTwin;
 use Test::More;
 
-my @newer = map { (install_path => dirname((run_command([ $_, '--bindir' ]))[0])) } $ENV{QLOG_UPGRADE_PG_CONFIG} // ();
+my @newer = QlogBlueGreen::newer();
 my @settings = @QlogBlueGreen::settings;
-my $blue = QlogOperator->initdb('blue')->set(@settings)->start;
-my $green = QlogOperator->initdb('green', @newer)->set(@settings)->start;
-
-note join ' to ', map { $_->sql('show server_version') } $blue, $green;
-
+my ($blue, $green) = QlogBlueGreen::servers();
 my $move = QlogBlueGreen->between($blue, $green);
 
 # ------------------------------------------------------------------------------------------------
