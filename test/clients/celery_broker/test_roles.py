@@ -10,6 +10,7 @@ from celery import _state
 from conftest import ADMIN, Shop, direct_url, until
 from kombu import Exchange, Queue
 from qlog_pg.celery import send_through
+from qlog_pg.celery.table import Table
 
 NOTE_CALLER = """
     CREATE TABLE qlog_celery.calls (who name DEFAULT current_user);
@@ -28,6 +29,19 @@ def without_table(shop: Shop) -> Iterator[None]:
     shop.sql(f"DROP SCHEMA IF EXISTS qlog_celery CASCADE; ALTER DATABASE {ADMIN['dbname']} OWNER TO CURRENT_USER")
     become(shop, "app")
     shop.send("note", "makes the table again", queue=f"{shop.queue}.last")
+
+    # Each call of become() has left a connection open.
+    shop.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name ~ '^[0-9a-f]{32}$'")
+
+
+@pytest.fixture(params=[False, True], ids=["open", "hidden"])
+def catalogs(shop: Shop, request: pytest.FixtureRequest) -> Iterator[None]:
+    """A shared server may keep its tenants from seeing each other."""
+    names = "pg_roles, pg_auth_members, pg_database, pg_proc"
+    if request.param:
+        shop.sql(f"REVOKE SELECT ON {names} FROM PUBLIC")
+    yield
+    shop.sql(f"GRANT SELECT ON {names} TO PUBLIC")
 
 
 def become(shop: Shop, role: str) -> None:
@@ -58,6 +72,7 @@ def tapped(shop: Shop, role: str) -> int:
 
 @pytest.mark.parametrize("role", ["app", ADMIN["user"]], ids=["ordinary", "superuser"])
 @pytest.mark.parametrize("given", [None, "TABLE qlog_celery.binding", "SCHEMA qlog_celery"], ids=["both", "schema", "table"])
+@pytest.mark.usefixtures("catalogs")
 def test_a_stranger_gets_nothing(shop: Shop, role: str, given: str | None, caplog: pytest.LogCaptureFixture) -> None:
     open_table(shop, shop.queue)
     shop.sql(NOTE_CALLER)
@@ -81,6 +96,7 @@ def test_owning_one_of_the_queues_is_not_enough(shop: Shop) -> None:
 
 @pytest.mark.parametrize("role", ["app", ADMIN["user"]], ids=["ordinary", "superuser"])
 @pytest.mark.parametrize("tie", ["member", "queues", "database", "superuser"])
+@pytest.mark.usefixtures("catalogs")
 def test_trusted_owners(shop: Shop, role: str, tie: str) -> None:
     open_table(shop, shop.queue)
     shop.sql({
@@ -89,6 +105,19 @@ def test_trusted_owners(shop: Shop, role: str, tie: str) -> None:
         "database": f"ALTER DATABASE {ADMIN['dbname']} OWNER TO QUEUE",
         "superuser": "ALTER ROLE QUEUE SUPERUSER"}[tie])
     assert tapped(shop, role) == 3
+
+
+def test_transactions_check_the_table_once_for_each_role(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
+    open_table(shop, "app")
+    assert tapped(shop, "app") == 3
+    shop.sql("SELECT qlog.queue_grant('QUEUE.feeds', 'public', 'push')")
+    looks, look = [], Table.look
+    monkeypatch.setattr(Table, "look", lambda *arguments: looks.append(look(*arguments)) or looks[-1])
+    for role in ["app", shop.queue] * 2:
+        with psycopg.connect(direct_url(role)) as db, send_through(db):
+            shop.send("note", "routed", queue=f"{shop.queue}.feeds", routing_key="feed.news")
+    assert [access.role for access in looks] == [shop.queue]
+    assert shop.sql("SELECT count(*) FROM qlog.qlog_messages WHERE queue = 'QUEUE.tap'") == [(7,)]
 
 
 ADDITIONS = {
@@ -145,6 +174,7 @@ def test_a_superuser_puts_the_catalog_first(shop: Shop) -> None:
 
 @pytest.mark.parametrize("addition", [NOTE_CALLER, "ALTER TABLE qlog_celery.binding ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY"],
                          ids=["trigger", "policies"])
+@pytest.mark.usefixtures("catalogs")
 def test_a_superuser_runs_no_code_under_an_assumed_role(shop: Shop, addition: str) -> None:
     shop.configure(broker_url=direct_url(ADMIN["user"], options="-crole=app", application_name=shop.queue))
     shop.send("note", "makes the table and the queue")

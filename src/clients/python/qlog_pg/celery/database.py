@@ -28,10 +28,11 @@ _DEFAULTS = {
     "client_encoding": "UTF8",
 }
 
+# A server may hide pg_roles. This holds for a superuser, and for a login that could become one.
+IS_SUPERUSER = "pg_catalog.pg_has_role(session_user, 'pg_execute_server_program', 'MEMBER')"
+
 # The owner of a database can give it a search path in which namesakes come before pg_catalog.
-_LOGIN = """
-    SELECT rolsuper, pg_catalog.current_setting('search_path') FROM pg_catalog.pg_roles
-    WHERE rolname OPERATOR(pg_catalog.=) session_user"""
+_LOGIN = f"SELECT {IS_SUPERUSER}, pg_catalog.current_setting('search_path')"
 _CATALOG_FIRST = """SELECT pg_catalog.set_config('search_path',
     pg_catalog.concat('pg_catalog, ', pg_catalog.current_setting('search_path')), true)"""
 

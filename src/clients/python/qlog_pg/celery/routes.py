@@ -126,8 +126,7 @@ class Routes:
 
     def reader(self, transaction: Transaction | None) -> tuple[Access, Callable[..., list[Any]]]:
         """Choose the connection that reads the table: the caller's, unless ours would find more."""
-        if transaction and transaction.may_list_queues():
-            access = self.table.look(transaction.run)
+        if transaction and (access := self.table.look_in(transaction)):
             is_as_good = access.is_usable or not access.exists or access.role == self._database.role
 
             # A superuser has to lock another role's table, which the caller would do for too long.

@@ -13,39 +13,55 @@ from typing import Any, Callable, NamedTuple
 from psycopg import errors
 
 from ..db.sql_text import array_text
-from .database import Database
+from .database import IS_SUPERUSER, Database
+from .transaction import Transaction
 
 _NO_PRIVILEGE = (
     "They need CREATE on the database, and the same role in all processes, "
     "which owns the schema qlog_celery."
 )
 
-# The owner of the schema counts too, because it can replace the table. pg_has_role() would not do,
-# as it takes a superuser for a member of every role. A function whose arguments have other types
-# than it declares names its schema, or a namesake in public would win.
+# The owner of the schema counts too, because it can replace the table. A function whose arguments
+# have other types than it declares names its schema, or a namesake in public would win.
 _ACCESS = """
-    WITH RECURSIVE mine AS (
-        SELECT oid FROM pg_roles WHERE rolname = current_user
-        UNION SELECT roleid FROM pg_auth_members JOIN mine ON member = mine.oid),
-    trusted AS (
-        SELECT oid FROM mine
-        UNION SELECT oid FROM pg_roles WHERE rolsuper OR rolname = 'pg_database_owner'
-        UNION SELECT datdba FROM pg_database WHERE datname = current_database()
-        UNION SELECT min(owner::oid) FROM qlog.qlog_queues WHERE queue = ANY (%(queues)s::text[])
-            HAVING pg_catalog.count(DISTINCT owner::oid) = 1)
-    SELECT rolname::text, current_database()::text, c.oid IS NOT NULL,
+    SELECT current_user::text, current_database()::text, c.oid IS NOT NULL,
         pg_catalog.has_database_privilege(current_database(), 'CREATE')
             AND has_schema_privilege(n.oid, 'CREATE') IS NOT FALSE,
         has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'INSERT')
             AND has_table_privilege(c.oid, 'SELECT'),
-        (SELECT min(rolname::text) FROM pg_roles
-            WHERE oid IN (nspowner, relowner) AND oid NOT IN (SELECT oid FROM trusted)),
-        (SELECT rolsuper FROM pg_roles WHERE rolname = session_user) AND EXISTS (
-            SELECT FROM pg_roles WHERE oid IN (nspowner, relowner) AND NOT rolsuper)
-    FROM pg_roles
+        (SELECT min(pg_get_userbyid(who)::text) FROM (VALUES (nspowner), (relowner)) AS owners (who)
+            WHERE NOT ({is_trusted}) AND who NOT IN (
+                SELECT min(owner::oid) FROM qlog.qlog_queues WHERE queue = ANY (%(queues)s::text[])
+                HAVING pg_catalog.count(DISTINCT owner::oid) = 1)),
+        {outranks_owner}
+    FROM (SELECT) AS one_row
         LEFT JOIN pg_namespace n ON nspname = 'qlog_celery'
-        LEFT JOIN pg_class c ON relnamespace = n.oid AND relname = 'binding'
-    WHERE rolname = current_user"""
+        LEFT JOIN pg_class c ON relnamespace = n.oid AND relname = 'binding'"""
+
+# pg_has_role() would not do here, as it takes a superuser for a member of every role.
+_ACCESS_BY_CATALOGS = _ACCESS.format(
+    is_trusted="""who IN (
+        WITH RECURSIVE mine AS (
+            SELECT oid FROM pg_roles WHERE rolname = current_user
+            UNION SELECT roleid FROM pg_auth_members JOIN mine ON member = mine.oid)
+        SELECT oid FROM mine
+        UNION SELECT oid FROM pg_roles WHERE rolsuper OR rolname = 'pg_database_owner'
+        UNION SELECT datdba FROM pg_database WHERE datname = current_database())""",
+    outranks_owner="""(SELECT rolsuper FROM pg_roles WHERE rolname = session_user) AND EXISTS (
+        SELECT FROM pg_roles WHERE oid IN (nspowner, relowner) AND NOT rolsuper)""",
+)
+
+# A shared server may hide those catalogs, but not from a superuser. So pg_has_role() will do.
+_SEES_CATALOGS = """
+    SELECT has_table_privilege('pg_catalog.pg_roles', 'SELECT')
+        AND has_table_privilege('pg_catalog.pg_auth_members', 'SELECT')
+        AND has_table_privilege('pg_catalog.pg_database', 'SELECT')"""
+_ACCESS_BY_FUNCTIONS = _ACCESS.format(
+    is_trusted="""pg_catalog.pg_has_role(who, 'MEMBER')
+        OR pg_catalog.pg_has_role(who, 'pg_database_owner', 'MEMBER')""",
+    outranks_owner=f"session_user <> current_user AND {IS_SUPERUSER}",
+)
+_CALLER = "SELECT session_user::text, current_user::text, current_database()::text"
 _CREATE = """
     CREATE SCHEMA IF NOT EXISTS qlog_celery;
     CREATE TABLE qlog_celery.binding (
@@ -141,11 +157,26 @@ class Table:
     def __init__(self, database: Database) -> None:
         self._database = database
         self._is_usable = False
+        self._usable_by: dict[tuple[str, ...], Access] = {}  # by the row of _CALLER
         self.task_queues: set[str] = set()  # which were declared
 
     def look(self, run: Callable[..., list[Any]]) -> Access:
         queues = self.task_queues | _configured_queues()
-        return Access(*run(_ACCESS, queues=array_text(queues))[0])
+        ((sees_catalogs,),) = run(_SEES_CATALOGS)
+        sql = _ACCESS_BY_CATALOGS if sees_catalogs else _ACCESS_BY_FUNCTIONS
+        return Access(*run(sql, queues=array_text(queues))[0])
+
+    def look_in(self, transaction: Transaction) -> Access | None:
+        """Return None if the caller cannot tell. A look costs several sends, so a yes is kept."""
+        caller = tuple(transaction.run(_CALLER)[0])
+        if caller in self._usable_by:
+            return self._usable_by[caller]
+        if not transaction.may_list_queues():
+            return None
+        access = self.look(transaction.run)
+        if access.is_usable:
+            self._usable_by[caller] = access
+        return access
 
     def is_usable(self, create: bool = False) -> bool:
         if not self._is_usable:

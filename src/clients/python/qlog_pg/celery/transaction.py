@@ -16,11 +16,11 @@ from ..orm.caller import blocking, fetch_async
 from .callers import continues_running_task
 
 _MAY_LIST_QUEUES = """
-    SELECT 1 FROM pg_extension
+    SELECT has_table_privilege(c.oid, 'SELECT')
+        AND has_function_privilege(c.oid::regclass::text || '()', 'EXECUTE')
+    FROM pg_extension
         JOIN pg_class c ON relnamespace = extnamespace AND relname = 'qlog_queues'
-        JOIN pg_proc p ON pronamespace = extnamespace AND proname = 'qlog_queues'
-    WHERE extname = 'qlog' AND has_table_privilege(c.oid, 'SELECT')
-        AND has_function_privilege(p.oid, 'EXECUTE')"""
+    WHERE extname = 'qlog'"""
 _HAS_QUEUE = "SELECT 1 FROM qlog.qlog_queues WHERE queue = %(queue)s::text"
 
 _named: ContextVar[Any] = ContextVar("qlog_celery_connection", default=None)
@@ -35,7 +35,7 @@ class Transaction(NamedTuple):
 
     def may_list_queues(self) -> bool:
         """The caller's role need not be the broker's, and an error would end its transaction."""
-        return bool(self.run(_MAY_LIST_QUEUES))
+        return any(may_list for (may_list,) in self.run(_MAY_LIST_QUEUES))
 
     def sees_queue(self, queue: str) -> bool:
         return self.may_list_queues() and bool(self.run(_HAS_QUEUE, queue=queue))
