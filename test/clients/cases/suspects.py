@@ -68,6 +68,28 @@ class Suspects(Case):
             self.until(self.is_empty)
         self.assertEqual((self.seen("call", "attempt", n=1), self.seen("call", "running", n=1)), ([3], [1]))
 
+    def check_suspect_stays_a_retry(self, key, **options):
+        self.new_queue(**options)
+        self.push_to(key, [1, 3])
+        lose = self.lose_twice(key)
+        self.push([2], ["gate", self.gate], "insert")
+        with self.agent():
+            self.until(lambda: self.seen("call", n=2))
+            lose()
+            waits = "SELECT state, attempt FROM qlog_messages WHERE queue = %s AND state <> 'leased' AND visible_at > now() AND attempt > 0"
+            seen = []
+            self.until(lambda: seen.extend(self.sql(waits, self.queue)) or seen)
+            cancelled = self.sql("SELECT queue_cancel_delayed(%s)", self.queue)
+            self.open_gate()
+            self.until(self.is_empty)
+        self.assertEqual((seen, cancelled, self.done(), self.seen("call", "attempt", n=1)), ([("retrying", 2)], [(0,)], [1, 2, 3], [3]))
+
+    def test_suspect_of_a_tenant_stays_a_retry(self):
+        self.check_suspect_stays_a_retry("ann")
+
+    def test_numbered_suspect_stays_a_retry(self):
+        self.check_suspect_stays_a_retry("", numbered=True)
+
     def test_many_suspects_take_turns_with_other_jobs(self):
         self.push_to("", [1, 1, 1], 2.6)
         self.lose_twice("", 3)()

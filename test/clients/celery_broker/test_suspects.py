@@ -98,3 +98,21 @@ def test_a_backlog_does_not_starve_suspects(shop: Shop, worker: Worker) -> None:
     while not {"suspect0", "suspect1"} <= set(worker.got):
         worker.finish_oldest(20)
     assert "ready" in shop.states()
+
+
+@pytest.mark.parametrize(("obstacle", "state"), [(None, "retrying"), ("privilege", "delayed")])
+def test_a_passed_suspect_stays_a_retry(shop: Shop, worker: Worker, obstacle: str | None, state: str) -> None:
+    shop.send("note", "long")
+    until(lambda: worker.look() or worker.held)
+    make_suspects(shop, 1)
+    if obstacle:
+        shop.sql("REVOKE UPDATE ON qlog.qlog_messages FROM PUBLIC")
+    seen: list[Any] = []
+    try:
+        waits = "SELECT state, attempt FROM qlog.qlog_messages WHERE queue = 'QUEUE' AND state <> 'leased' AND visible_at > clock_timestamp()"
+        until(lambda: worker.look(1) or seen.extend(shop.sql(waits)) or seen)
+    finally:
+        shop.sql("GRANT UPDATE ON qlog.qlog_messages TO PUBLIC")
+    worker.finish("long", 1)
+    worker.finish_oldest(1)
+    assert (seen, worker.got) == ([(state, 2)], ["long", "suspect0"])

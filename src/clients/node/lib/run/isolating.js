@@ -2,6 +2,7 @@
 'use strict';
 
 const { isPermanent } = require('../rules/errors');
+const { idsOf } = require('../rules/lease');
 const { PASS_DELAY, TURN_MIN_MS, Turns } = require('../rules/turns');
 const { monotonicMs, sleep } = require('../time/clock');
 
@@ -12,6 +13,16 @@ const DELAY = `
   SELECT greatest(1000 * extract(epoch FROM visible_at - now()), 0) AS ms FROM qlog.qlog_messages
   WHERE queue = $1 AND consumer_group = $2 AND message_id = $3
     AND state IN ('ready', 'retrying', 'delayed')`;
+
+// This leaves suspects `retrying`. After a release with a delay, queue_cancel_delayed would take
+// them. The lock keeps other pops away between the release and the update.
+const RESCHEDULE = `
+  WITH locked AS MATERIALIZED (
+    SELECT message_id FROM qlog.qlog_messages
+    WHERE queue = $1 AND consumer_group = $2 AND message_id = ANY ($3) FOR UPDATE SKIP LOCKED)
+  UPDATE qlog.qlog_messages SET visible_at = now() + '${PASS_DELAY}'
+  WHERE queue = $1 AND consumer_group = $2 AND message_id = ANY (ARRAY(
+    SELECT message_id FROM locked WHERE qlog.queue_release($4, ARRAY[message_id]) > 0))`;
 
 /** The part of the Popper that deals with suspects. */
 class Isolator {
@@ -72,6 +83,9 @@ class Isolator {
       turns.wanted.set(id, { id, policy, partition, dueAt: now + policy.gapMsOf(partition) });
     }
     if (turns.isForOthers(now)) {
+      // The release by the slots finds them only if this fails, as for a role without UPDATE.
+      const values = [policy.name, this.#services.settings.group ?? '', idsOf(suspects), lease.id];
+      await this.#statements.once(RESCHEDULE, values).catch(() => {});
       await this.#slots.acceptWithout(lease, messages, suspects, PASS_DELAY);
     } else if (this.#slots.isBusy) {
       await this.#slots.acceptWithout(lease, messages, suspects);

@@ -7,6 +7,7 @@ worker takes nothing else. After each turn, the other tasks get at least as much
 
 from __future__ import annotations
 
+import contextlib
 import random
 import time
 from typing import NamedTuple
@@ -21,14 +22,25 @@ _FIRST_TURN = 2.0  # seconds
 _DELAY_MAX = 60  # seconds
 _PASSED_PER_SECOND = 20
 
+_MESSAGE = "queue = %(queue)s AND consumer_group = '' AND message_id = %(id)s::uuid"
+
 # Another attempt or a later time means that the delay is not a worker's, and must stay.
-_WAITS = f"""queue = %(queue)s AND consumer_group = '' AND message_id = %(id)s::uuid
+_WAITS = f"""{_MESSAGE}
     AND state NOT IN ('leased', 'dead') AND attempt < %(attempt)s
     AND visible_at <= clock_timestamp() + interval '{_DELAY_MAX} s'"""
 _FIND = f"SELECT 1 FROM qlog.qlog_messages WHERE {_WAITS}"
 _RECALL = f"""
     UPDATE qlog.qlog_messages SET visible_at = now()
     WHERE {_WAITS} AND visible_at > now() AND EXISTS ({_FIND} FOR UPDATE SKIP LOCKED)"""
+
+# This leaves a suspect `retrying`. After a release with a delay, queue_cancel_delayed would take
+# it. The lock keeps other pops away between the release and the update.
+_RESCHEDULE = f"""
+    WITH locked AS MATERIALIZED (
+        SELECT message_id FROM qlog.qlog_messages WHERE {_MESSAGE} FOR UPDATE SKIP LOCKED)
+    UPDATE qlog.qlog_messages SET visible_at = now() + %(delay)s::interval
+    WHERE {_MESSAGE}
+        AND (SELECT qlog.queue_release(%(lease)s::bigint, ARRAY[message_id]) > 0 FROM locked)"""
 _HAS_NEW_TASKS = """
     SELECT 1 FROM qlog.qlog_messages
     WHERE queue = ANY (%(queues)s::text[]) AND consumer_group = '' AND state = 'ready' LIMIT 1"""
@@ -144,6 +156,10 @@ class Suspects:
     def _pass_over(self, suspect: Delivery) -> None:
         # The delay grows with their number, or many suspects would be all that a pop ever finds.
         delay = min(1 + len(self._passed) / _PASSED_PER_SECOND, _DELAY_MAX)
+        with contextlib.suppress(Unavailable, errors.InsufficientPrivilege):
+            self._run(_RESCHEDULE, **suspect._asdict(), delay=f"{delay:f} s")
+
+        # This finds the message only if that has failed.
         self._leases.answer(suspect.tag, release_for(delay))
         due_at = time.monotonic() + delay
         self._passed[suspect.id] = _Passed(suspect.queue, suspect.id, suspect.attempt, due_at)

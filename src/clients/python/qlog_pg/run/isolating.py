@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from typing import Any, Callable
 
 import psycopg
@@ -9,10 +10,10 @@ import psycopg
 from ..call.shared_backlog import Popped
 from ..call.state import RunState
 from ..db.own_statements import OwnStatements
-from ..db.sql_text import literal
+from ..db.sql_text import literal, plain_array
 from ..rules.backlog import Lane
 from ..rules.errors import is_permanent
-from ..rules.lease import ID, PARTITION
+from ..rules.lease import ID, PARTITION, Lease, Row, ids_of
 from ..rules.turns import PASS_DELAY, TURN_MIN, Turns, Wanted
 from ..time.clock import monotonic
 
@@ -67,6 +68,9 @@ class Isolator:
 
         lease, rows = next(iter(suspects.items()))
         if turns.is_for_others(now):
+            for each in suspects.items():
+                self._reschedule(*each)
+            self._statements.rest()
             self._backlog.add_without_suspects(popped, suspects, PASS_DELAY)
         elif self._backlog.add_only_suspect(popped, Lane(lease, rows[:1])):
             turns.note_start(now, rows[0][ID])
@@ -80,6 +84,25 @@ class Isolator:
 
     def _is_busy(self) -> bool:
         return self._backlog.has_lanes()
+
+    def _reschedule(self, lease: Lease, rows: list[Row]) -> None:
+        """Give suspects back for later, as retries, which queue_cancel_delayed leaves alone.
+
+        The lock keeps other pops away between the release and the update. The backlog's release
+        would make them `delayed`, but finds them only if this fails, as for a role without UPDATE.
+        """
+        prefix, group = self._state.servers.features.prefix, self._state.settings.group or ""
+        of_group = f"queue = {literal(lease.queue)} AND consumer_group = {literal(group)}"
+        with contextlib.suppress(psycopg.Error):
+            self._statements.text(f"""
+                WITH locked AS MATERIALIZED (
+                  SELECT message_id FROM {prefix}qlog_messages
+                  WHERE {of_group} AND message_id = ANY ({plain_array(ids_of(rows))})
+                  FOR UPDATE SKIP LOCKED)
+                UPDATE {prefix}qlog_messages SET visible_at = now() + '{PASS_DELAY}'
+                WHERE {of_group} AND message_id = ANY (ARRAY(
+                  SELECT message_id FROM locked
+                  WHERE {prefix}queue_release({lease.id}, ARRAY[message_id]) > 0))""")
 
     def _delay_of(self, wanted: Wanted) -> Any:
         """Return the seconds until a suspect is visible, or None if it is gone or leased."""
