@@ -71,13 +71,28 @@ class QlogAdapter
     end
   end
 
-  # Lets the connections of a worker's process notice a host that has fallen silent.
+  # Lets a worker's connections to the primary database notice that its host has fallen silent.
   module Keepalives
     DEFAULTS = { connect_timeout: 5, keepalives_idle: 5, keepalives_interval: 2,
-                 keepalives_count: 3, tcp_user_timeout: 15_000 }.freeze
+                 keepalives_count: 3 }.freeze
+    # Jobs do not get this timeout, because it would also end a COPY that waits for the server.
+    OWN_DEFAULTS = DEFAULTS.merge(tcp_user_timeout: 15_000).freeze
+
+    # The connections that the block opens are the worker's own.
+    def self.for_worker
+      Thread.current[:qlog_keepalives] = OWN_DEFAULTS
+      yield
+    ensure
+      Thread.current[:qlog_keepalives] = nil
+    end
+
+    def self.defaults_for(given)
+      Thread.current[:qlog_keepalives] || (given.values_at(:host, :port) == @server ? DEFAULTS : {})
+    end
 
     def self.install
       require 'active_record/connection_adapters/postgresql_adapter'
+      @server = ActiveRecord::Base.connection_db_config.configuration_hash.values_at(:host, :port)
       ActiveRecord::ConnectionAdapters::PostgreSQLAdapter.singleton_class.prepend(self)
       ActiveRecord::Base.connection_pool.release_connection
       ActiveRecord::Base.connection_pool.flush! # The application may have connected at its start.
@@ -86,7 +101,7 @@ class QlogAdapter
     # database.yml and the PG* variables win. An old libpq does not know all of these settings.
     def new_client(given)
       unset = PG::Connection.conndefaults_hash.select { |_, value| value.nil? }.keys
-      super(DEFAULTS.slice(*unset).merge(given))
+      super(Keepalives.defaults_for(given).slice(*unset).merge(given))
     end
   end
 
@@ -111,7 +126,7 @@ class QlogAdapter
 
     # Repeats a statement until it succeeds, as after a restart of the server. Returns its rows.
     def insist(sql, *values)
-      @mutex.synchronize { query(sql, values) }
+      @mutex.synchronize { Keepalives.for_worker { query(sql, values) } }
     rescue PG::DataException, PG::SyntaxErrorOrAccessRuleViolation
       raise # Waiting does not cure a bad argument, or a missing privilege.
     rescue ActiveRecord::ActiveRecordError, PG::Error => e
@@ -135,7 +150,7 @@ class QlogAdapter
   end
 
   # The age is the number of seconds since the job became due. A suspect has lost two attempts.
-  Message = Struct.new(:lease, :id, :payload, :attempt, :age, :server_start) do
+  Message = Struct.new(:lease, :id, :payload, :attempt, :age, :server_start, :queue) do
     def suspect? = attempt.to_i > 2
     def job_data = JSON.parse(payload).merge('provider_job_id' => id)
 
@@ -232,7 +247,7 @@ class QlogAdapter
   class Source
     LIST = 'SELECT queue FROM qlog.qlog_queues WHERE starts_with(queue, $1)'
     POP = 'SELECT lease_id, message_id::text, payload::text, attempt,
-             extract(epoch FROM now() - pushed_at), pg_postmaster_start_time()::text
+             extract(epoch FROM now() - pushed_at), pg_postmaster_start_time()::text, queue
            FROM qlog.queue_pop($1::text[])'
     WAIT = "CALL qlog.queue_wait($1::text[], '1 s')"
     QUEUES_MAX = 64 # in one pop or wait
@@ -285,8 +300,8 @@ class QlogAdapter
   class Run
     # queue_fail retries class 40 without costing an attempt, unless it happens again and again.
     INTERRUPTED = '40003'
-    # With this code, queue_fail delays a job for 5 seconds, and never counts that.
-    HELD = 'QL004'
+    # With the code of a full queue, queue_fail retries a job soon, and never counts that.
+    HELD = '53400'
     DEPLOY_TIME = 600 # seconds for which an unknown job is left to newer workers
     CONFLICT = /\A(40|53|55P03|QL002)/
     LOST = [PG::ConnectionBad, PG::UnableToSend, PG::ConnectionException, PG::AdminShutdown,
@@ -311,7 +326,7 @@ class QlogAdapter
       return @db.insist('SELECT qlog.queue_ack($1)', @message.lease) unless failure
 
       reason = failure.reason.dup.force_encoding('UTF-8').scrub.delete("\0")
-      outcome = failure.sqlstate == HELD ? 'is left to a newer worker' : 'failed'
+      outcome = @is_left ? 'is left to a newer worker' : 'failed'
       warn "qlog: job #{@message.id} #{outcome}: #{reason.lines.first}"
       @db.insist('SELECT qlog.queue_fail($1, NULL, $2, $3)',
                  @message.lease, failure.sqlstate, reason)
@@ -354,7 +369,8 @@ class QlogAdapter
     end
 
     def sqlstate_of(error)
-      error.is_a?(Performer::UnknownJob) && @message.age.to_f < DEPLOY_TIME ? HELD : 'QL005'
+      @is_left = error.is_a?(Performer::UnknownJob) && @message.age.to_f < DEPLOY_TIME
+      @is_left ? HELD : 'QL005'
     end
 
     def conflict_among(errors)
@@ -393,7 +409,8 @@ class QlogAdapter
     def for_others? = @has_passed || QlogAdapter.now < @others_until
 
     # Returns the seconds for which to put a suspect off.
-    def pass
+    def pass(threads)
+      @earlier = threads unless @has_passed # These have not overtaken a suspect.
       @has_passed = true
       @outlasting.any? ? 1 : (@others_until - QlogAdapter.now).clamp(0, 1)
     end
@@ -409,6 +426,7 @@ class QlogAdapter
     def clear(threads)
       return unless wait_due?
 
+      threads -= @earlier
       deadline = begin_wait
       for_suspect { threads.each { |thread| thread.join([deadline - QlogAdapter.now, 0].max) } }
       @outlasting = threads.select(&:alive?)
@@ -430,6 +448,16 @@ class QlogAdapter
 
   # Runs jobs in threads, until it gets SIGTERM.
   class Worker
+    # This leaves a suspect "retrying". After a release with a delay, queue_cancel_delayed would
+    # take it. The lock keeps other pops away between the release and the update.
+    RESCHEDULE = "WITH locked AS MATERIALIZED (
+                    SELECT FROM qlog.qlog_messages
+                    WHERE queue = $3 AND consumer_group = '' AND message_id = $4
+                    FOR UPDATE SKIP LOCKED)
+                  UPDATE qlog.qlog_messages SET visible_at = now() + $2::interval
+                  WHERE queue = $3 AND consumer_group = '' AND message_id = $4
+                    AND (SELECT qlog.queue_release($1) > 0 FROM locked)"
+
     def initialize(settings = ENV)
       @patterns = settings.fetch('QUEUES', '*').split(',').map(&:strip)
       @places = SizedQueue.new(Integer(settings.fetch('THREADS', '3')))
@@ -474,8 +502,11 @@ class QlogAdapter
     end
 
     def pass_over(message)
-      @answers.insist('SELECT qlog.queue_release($1, NULL, $2)',
-                      message.lease, "#{@turns.pass.floor(3)} s")
+      values = [message.lease, "#{@turns.pass(@threads).floor(3)} s"]
+      suppress(PG::InsufficientPrivilege) do
+        @answers.insist(RESCHEDULE, *values, message.queue, message.id)
+      end
+      @answers.insist('SELECT qlog.queue_release($1, NULL, $2)', *values) # if it is still leased
       @places.pop
     end
 

@@ -185,11 +185,16 @@ case 'a job and a mail that only a newer worker knows' => sub {
 
 	job('a', sprintf($enqueue, 'b', 'Novel') . q{; ActionMailer::MailDeliveryJob.perform_later('Greeting', 'bye', 'deliver_now', args: [])});
 	job('typo', 'Novle');
-	await("count(*) = 3 from qlog_messages where state in ('delayed', 'dead')");
+	await("count(*) = 3 from qlog_messages where last_error is not null");
+	is($db->value("select sum(queue_cancel_delayed(queue)) from qlog_queues"), 0, 'they do not count as delayed');
 	like($app->output, qr/is left to a newer worker: .*Novel/, 'the worker says what it lacks');
+
+	# A retry must not load a file that is half written.
+	$db->value(q{select count(queue_pause(queue)) from qlog_queues});
+	await('count(*) = 0 from qlog_leases');
 	$app->append('app/jobs/novel.rb', "class Novel < Script; end\n");
 	$app->append('app/mailers/greeting.rb', "class Greeting; def bye = Script.new.note('c'); end\n");
-	$db->value("update qlog_messages set visible_at = now() where state = 'delayed'");
+	$db->value(q{select count(queue_resume(queue)) from qlog_queues});
 	ends_with('a b c typo', 'typo');
 
 	job('d', 'silence_warnings { QlogAdapter::Run.const_set(:DEPLOY_TIME, 1) }; ' . sprintf($enqueue, 'never', 'Removed'));
@@ -200,6 +205,30 @@ case 'a job and a mail that only a newer worker knows' => sub {
 case 'keepalives give way to the settings of the application' => sub {
 	job('a', 'note db.raw_connection.conninfo_hash.values_at(:connect_timeout, :keepalives_count, :keepalives_idle).join("/")');
 	ends_with('170/4/5 a', '');
+};
+
+case 'only the worker has a timeout for sends, and other servers get no settings' => sub {
+	job('a', q{
+		show = ->(name, driver) { note "#{name}=#{driver.conninfo_hash.values_at(:keepalives_idle, :tcp_user_timeout).join('/')}" }
+		show.('job', db.raw_connection)
+		show.('other', db.class.new_client(host: "#{ENV['PGHOST']}/."))
+		ObjectSpace.each_object(QlogAdapter::Connection) { show.('own', _1.instance_variable_get(:@db).raw_connection) }});
+	ends_with('a job=5/ other=/ own=5/15000 own=5/15000', '');
+};
+
+case 'suspects stay retries, and do not wait for a job that ran before them' => sub {
+	job('long', 'hold');
+	await_held(1);
+	$db->value("select queue_create('suspects')");
+	foreach (1, 2)
+	{
+		$db->value(q{select queue_push('suspects', '{"job_class": "Script", "arguments": ["suspect", "sleep 1"]}')});
+	}
+	$db->value("select count(queue_nack(lease_id, array[message_id])) from queue_pop('suspects', 2)") while !holds("min(attempt) >= 2 from qlog_messages where queue = 'suspects'");
+	$db->value("select queue_rename('suspects', 'active_job.suspects')");
+	await("count(*) = 0 from qlog_messages where queue = 'active_job.suspects' and (select queue_cancel_delayed('active_job.suspects')) >= 0");
+	$db->value('delete from held');
+	ends_with('long suspect suspect', '');
 };
 
 case 'an interrupted job saves in its ensure block' => sub {
@@ -218,7 +247,7 @@ case 'for a suspect, the worker waits only once for the same long job' => sub {
 		waits, turns = 0, QlogAdapter::Turns.new
 		long = Thread.new { sleep }
 		long.define_singleton_method(:join) { |_| waits += 1 }
-		turns.pass
+		turns.pass([])
 		3.times { turns.clear([long]); sleep 0.01 }
 		note "waits=#{waits}"
 		long.kill.value
