@@ -23,11 +23,13 @@ PUBLISHED_TABLES_QUERY = """
     WHERE pubname = 'qlog_move' ORDER BY name"""
 
 # `version` changes with the definition of any column.
+# `key` leaves out the columns of an INCLUDE, because their types may have no order.
 TABLE_QUERY = f"""
     SELECT CASE relkind WHEN 'r' THEN 'ONLY ' ELSE '' END || name AS source, types, version,
            oid IN (SELECT srrelid FROM pg_subscription_rel WHERE srsubstate = 'r') AS is_followed,
            array(SELECT attname
-                 FROM unnest((SELECT indkey::int2[] FROM pg_index
+                 FROM unnest((SELECT trim_array(indkey::int2[], indnatts - indnkeyatts)
+                              FROM pg_index
                               WHERE indrelid = relations.oid AND (indisprimary OR indisreplident)
                               ORDER BY indisreplident DESC LIMIT 1)) WITH ORDINALITY AS k (number)
                  JOIN pg_attribute ON (attrelid, attnum) = (relations.oid, number)

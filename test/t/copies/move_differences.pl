@@ -12,14 +12,14 @@ use Test::More;
 my ($blue, $green) = QlogBlueGreen::servers();
 my $move = QlogBlueGreen->between($blue, $green);
 
-# The two checks of "users" are printed differently after a restore.
+# The two checks of "users" are printed differently after a restore. The key of "orders" includes a type that has no order.
 $blue->sql(<<'END');
 	create extension qlog; create role app; grant create on schema public to app; set role app;
 	create domain amount as int;
 	create table users (id int primary key, mail text, kind varchar(9) check (kind in ('a', 'b')), age int constraint adult check (age > 17),
 		code int check (code between 0 and 1e9 and code::numeric <> all (array[-1, -2]::numeric[])));
 	insert into users select n, n, 'a', 30, n from generate_series(1, 100) n;
-	create table orders (id int primary key, buyer int references users on delete cascade, json amount);
+	create table orders (id int, buyer int references users on delete cascade, json amount, place point, primary key (id) include (place));
 	insert into orders values (1, 1, 5);
 	create table visits (page text); alter table visits replica identity full; insert into visits values ('a'), ('a');
 	create table secrets (id int primary key); insert into secrets values (1);
