@@ -110,8 +110,8 @@ sub follow_page
 	my ($language) = @_;
 	my ($page, $files, $folder) = ("doc/howto/$language.md", $languages{$language}, "$home/shop-$language");
 	my ($setup, $run_push, $run_worker) = (page_blocks($page, 'sh'))[ -3 .. -1 ];    # The page for Ruby begins with Active Job.
-	my ($create, $is_paid) = (page_blocks($page, 'sql'))[ -2, -1 ];
-	my ($push_bad, $redrive) = page_blocks('doc/howto/example-workers.md', 'sql');
+	my $create = (page_blocks($page, 'sql'))[-1];
+	my ($is_paid, $push_bad, $redrive) = page_blocks('doc/howto/example-workers.md', 'sql');
 	my @programs = map { $_->{code} } page_blocks($page, $language);
 	my ($handle) = grep { /\bhandle\(/ } @programs;
 
