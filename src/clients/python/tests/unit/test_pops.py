@@ -24,15 +24,17 @@ def test_a_row_has_the_form_of_a_large_pop():
 
 def test_a_payload_that_is_no_json_stays_with_its_message():
     many = FEW._replace(expects_few=False)
-    columns = [["a", "b"], ["", "k"], [1, 2], [False, True], ["{}", None], [None, "d"], [5, 6]]
-    text = pops.BOUNDARY.join([json.dumps(["q", 7, 60, *columns]), "1\x1e2", ""])
+    lease = json.dumps(["q", 7, "2030-06-01T12:01:00+00:00", "2030-06-01T12:00:00+00:00"])
+    first = json.dumps(["a", "", 1, False, "{}", None, 5])
+    second = json.dumps(["b", "k", 2, True, "", "d", 6])
+    text = pops.BOUNDARY.join([lease, first, "1\x1e2", second, ""])
     rows = [["a", "", 1, "1\x1e2", None, "{}", None, 5], ["b", "k", 2, None, "", None, "d", 6]]
     assert many.read(many.decode(text)) == Delivery("q", 7, 60, rows)
 
 
 def test_a_pop_without_messages():
-    assert FEW.read(None) is None
-    assert FEW._replace(expects_few=False).read([None, None, None, None]) is None
+    for pop in FEW, FEW._replace(expects_few=False):
+        assert pop.read(pop.decode("null")) is None
 
 
 @pytest.mark.parametrize(
