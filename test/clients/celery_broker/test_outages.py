@@ -10,7 +10,8 @@ from unittest import mock
 
 import pytest
 from celery import chain, chord
-from conftest import IS_FULL_RUN, PATIENCE, Shop, direct_url, slow, until
+from celery.worker.heartbeat import Heart
+from conftest import ADMIN, IS_FULL_RUN, PATIENCE, Shop, direct_url, slow, until
 from kombu.asynchronous import Hub
 from kombu.asynchronous.semaphore import LaxBoundedSemaphore
 from kombu.exceptions import OperationalError
@@ -187,6 +188,43 @@ def test_a_task_waits_only_for_its_own_broker(shop: Shop) -> None:
         until(lambda: WAITS in shop.log() or f"failed:{shop.queue}" in shop.runs())
     until(lambda: shop.states() == [])
     assert f"sent:{shop.queue}" in shop.runs()
+
+
+@pytest.mark.parametrize("is_own, waited, states", [(True, 3600, ["ready"]), (False, 0, [])])
+def test_a_send_outlasts_an_outage_of_an_hour_only_at_its_own_broker(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch, tmp_path_factory: pytest.TempPathFactory,
+    is_own: bool, waited: int, states: list[str],
+) -> None:
+    """The test sends as a task would. Each pause takes a minute, and the server's socket appears after an hour."""
+    sockets, pauses = tmp_path_factory.mktemp("s") / "s", []  # The path of a socket must be short.
+
+    def sleep(_: float) -> None:
+        pauses.append(60)
+        if sum(pauses) == 3600:
+            sockets.symlink_to(ADMIN["host"])
+
+    monkeypatch.setattr(outages, "time", SimpleNamespace(monotonic=lambda: sum(pauses), sleep=sleep))
+    monkeypatch.setattr(outages, "is_send_of_running_task", lambda: True)
+    monkeypatch.setattr("celery._state.get_current_worker_task", lambda: shop.app.tasks["note"])
+    url = direct_url("app", host=sockets)
+    shop.configure(broker_url=url if is_own else direct_url("app", dbname="other"))
+    with shop.app.connection(url, transport_options={"max_retries": 0}) as connection:
+        with contextlib.nullcontext() if is_own else pytest.raises(OperationalError):
+            shop.send("note", "next", connection=connection, retry=False)
+    assert (sum(pauses), shop.states()) == (waited, states)
+
+
+def test_a_heartbeat_does_not_wait_for_the_end_of_an_outage(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
+    """It runs in the event loop, which must go on to enforce time limits."""
+    shop.configure(broker_url=direct_url("app"))
+    with shop.app.connection() as connection, shop.app.events.Dispatcher(connection) as events:
+        heart = Heart(mock.Mock(), events)
+        heart.start()
+        (_, beat, arguments), _ = heart.timer.call_repeatedly.call_args
+        monkeypatch.setattr("kombu.utils.functional.sleep", lambda _: pytest.fail("the heartbeat waits"))
+        with shop.outage():
+            beat(*arguments)
+            assert connection.transport.database.is_away
 
 
 @pytest.mark.parametrize("url, is_same", [

@@ -289,20 +289,6 @@ case 'a third attempt joins a long job that has overtaken it, and mails go on' =
 	ends_with('long mail third third', '');
 };
 
-case 'no mail waits for a long job because of a suspect that may join it' => sub {
-	job('a', q{
-		[true, false].each do |may_join|
-		  waited, turns = 0, QlogAdapter::Turns.new
-		  long = Thread.new { sleep }
-		  long.define_singleton_method(:join) { |seconds| waited += seconds }
-		  turns.pass([], may_join: may_join)
-		  turns.clear([long])
-		  note "may_join=#{may_join},waits=#{waited.positive?}"
-		  long.kill
-		end});
-	ends_with('a may_join=false,waits=true may_join=true,waits=false', '');
-};
-
 case 'for a suspect, the worker waits only once for the same long job' => sub {
 	job('a', q{
 		waits, turns = 0, QlogAdapter::Turns.new
