@@ -6,6 +6,7 @@
 
 #include "utils/builtins.h"
 
+#include "pg/base/times.h"
 #include "pg/catalog/definition.h"
 #include "pg/dump_messages/restoring.h"
 
@@ -63,6 +64,20 @@ qlog_field_count(JsonbContainer *object, const char *key, int64 max)
 	if (count < 0 || count > max)
 		fields_refuse(key, psprintf("a number from 0 to " INT64_FORMAT, max));
 	return count;
+}
+
+int64
+qlog_field_time(JsonbContainer *object, const char *key)
+{
+	const char *string = qlog_field_string(object, key);
+	Datum		time;
+
+	if (string == NULL)
+		return 0;
+	time = DirectFunctionCall3(timestamptz_in, CStringGetDatum(string), ObjectIdGetDatum(InvalidOid), Int32GetDatum(-1));
+	if (TIMESTAMP_NOT_FINITE(DatumGetTimestampTz(time)))
+		fields_refuse(key, "a finite time");
+	return Max(qlog_unix_us(DatumGetTimestampTz(time)), 1);
 }
 
 static _Noreturn void

@@ -22,6 +22,9 @@ extern char *qlog_field_string(JsonbContainer *object, const char *key);
 /* Return a whole number up to `max`, or 0 if it is missing. */
 extern int64 qlog_field_count(JsonbContainer *object, const char *key, int64 max);
 
+/* Return a time in microseconds since the Unix epoch and at least 1, or 0 if it is missing. */
+extern int64 qlog_field_time(JsonbContainer *object, const char *key);
+
 /* Return the QlogCalls in the field "calls", of which there is at least one. */
 extern List *qlog_field_calls(JsonbContainer *object);
 

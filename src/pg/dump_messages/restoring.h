@@ -24,6 +24,7 @@ typedef struct QlogRestoredQueue
 	List	   *groups;			/* Strings: the groups that these calls make */
 	List	   *named_groups;	/* Strings: the groups that its messages name */
 	uint64		last_number;
+	int64		dedup_since;	/* it had forgotten the dedup ids of earlier pushes */
 	uint64		nmessages;
 	uint64		disk_bytes;		/* without compression */
 	uint64		waiting_bytes;	/* of the state memory, for flights and delayed messages */

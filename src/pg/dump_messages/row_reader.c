@@ -108,18 +108,16 @@ reader_failure(JsonbContainer *fields)
 static void
 reader_flight(JsonbContainer *fields, const char *state, QcInheritCursorItem *flight)
 {
-	const char *due_at = qlog_field_string(fields, "due_at");
+	int64		due_at = qlog_field_time(fields, "due_at");
 	uint32		max_batch = (uint32) qlog_field_count(fields, "max_batch", 1 << (QC_ALONE_MAX - 1));
 	bool		is_postponed = strcmp(state, "postponed") == 0;
 	bool		may_wait = is_postponed || strcmp(state, "retry") == 0 || strcmp(state, "exhausted") == 0;
 
 	if (!may_wait && strcmp(state, "ready") != 0 && strcmp(state, "leased") != 0)
 		qlog_restoring_refuse(psprintf("A ready message cannot have the state \"%s\" in a group.", state));
-	if (due_at != NULL && !may_wait)
+	if (due_at != 0 && !may_wait)
 		qlog_restoring_refuse("Only a retry or a postponed message has the field \"due_at\".");
-	if (due_at != NULL)
-		flight->due = reader_deadline(DirectFunctionCall3(timestamptz_in, CStringGetDatum(due_at), ObjectIdGetDatum(InvalidOid), Int32GetDatum(-1)));
-	flight->due = Min(flight->due, FLIGHT_DUE_MAX);
+	flight->due = Min(due_at, FLIGHT_DUE_MAX);
 	flight->attempt = (uint32) qlog_field_count(fields, "attempts", ATTEMPTS_MAX);
 	flight->cause = reader_failure(fields) | (is_postponed ? QC_CAUSE_POSTPONED : 0);
 	flight->spared = (uint8) qlog_field_count(fields, "spared_failures", QC_SPARED_CHARGED);

@@ -105,6 +105,16 @@ row_put_count(StringInfo json, const char *key, uint64 count)
 		row_put_key(json, key, psprintf(UINT64_FORMAT, count));
 }
 
+/* Append a time, unless it is 0. */
+static void
+row_put_time(StringInfo json, const char *key, int64 unix_us)
+{
+	const int	utc = 0;
+
+	if (unix_us > 0)
+		row_put_string(json, key, JsonEncodeDateTime(NULL, row_time_datum(unix_us), TIMESTAMPTZOID, &utc));
+}
+
 /* ---- the rows without a message ---- */
 
 void
@@ -153,6 +163,7 @@ qlog_write_queue_row(QlogDumpRows *rows, QlogName name, const QlogQueue *queue, 
 	}
 	appendStringInfoChar(details, ']');
 	row_put_count(details, "last_number", last_number);
+	row_put_time(details, "dedup_since", queue->options.value[QC_OPT_DEDUP_SINCE]);
 	row_begin(&row, "queue");
 	row_set(&row, QLOG_DUMP_QUEUE, qlog_text_datum(name.text, name.len));
 	row_set_object(&row, QLOG_DUMP_DETAILS, details);
@@ -238,12 +249,10 @@ static void
 row_put_flight(StringInfo json, const QcFlight *flight)
 {
 	bool		is_leased = flight->state == QC_FLIGHT_LEASED;
-	const int	utc = 0;
 
 	row_put_string(json, "state", row_state_of_flight(flight));
 	row_put_count(json, "attempts", is_leased && flight->attempt > 0 ? flight->attempt - 1 : flight->attempt);
-	if (!is_leased && flight->due > 0)
-		row_put_string(json, "due_at", JsonEncodeDateTime(NULL, row_time_datum(flight->due), TIMESTAMPTZOID, &utc));
+	row_put_time(json, "due_at", is_leased ? 0 : flight->due);
 	if (qlog_dump_failure_word(flight->cause) != NULL)
 		row_put_string(json, "failure", qlog_dump_failure_word(flight->cause));
 	row_put_count(json, "spared_failures", flight->spared);

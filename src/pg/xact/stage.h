@@ -56,7 +56,7 @@ typedef struct QlogTarget
 	int64		dedup_us;		/* window within which dedup ids count, 0 = they do not */
 	uint32		trace_every;	/* the queue's option */
 	bool		numbered;		/* likewise */
-	bool		fair;			/* its option fair_partitions */
+	bool		fair;			/* it wants short records */
 	bool		own;			/* the transaction creates the queue */
 	uint8		name_len;		/* of the partition */
 	QlogPushLimit limit;
