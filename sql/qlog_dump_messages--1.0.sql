@@ -1,6 +1,9 @@
 -- qlog_dump_messages: pg_dump carries the work that was unfinished in its snapshot (doc/operations/backup.md).
 \echo Use "CREATE EXTENSION qlog_dump_messages" to load this file. \quit
 
+-- The path has qlog's schema too, into which other roles may have put functions.
+SET LOCAL search_path = pg_catalog, pg_temp;
+
 -- The schema is fixed, so that the filter of the dump can name a function. It sorts before names in lower case, so
 -- pg_dump reads the messages early.
 CREATE SCHEMA _qlog_dump_messages;

@@ -249,6 +249,38 @@ sub work_of_superuser
 	return;
 }
 
+# A superuser installs qlog_dump_messages, restores a message and a gap, and reads the reports.
+sub work_with_dumps
+{
+	my $queue = 'q' . ++$serial;
+	my $install = 'create extension qlog_dump_messages';
+	my @statements = (
+		qq{insert into _qlog_dump_messages.backlog (kind, queue, details) values
+		   ('begin', null, '{"version": 1, "dump_id": "1"}'),
+		   ('queue', '$queue', '{"calls": [["queue_create", "{}", ""], ["queue_owner", "app", ""]]}'),
+		   ('gap', 'absent', '{"cause": "damage", "detail": "A file is missing."}')},
+		qq{insert into _qlog_dump_messages.backlog (kind, queue, ordinal, message_id, state, pushed_at)
+		   values ('message', '$queue', 1, '01900000-0000-7000-8000-000000000001', 'ready', '2024-01-01')},
+		q{insert into _qlog_dump_messages.backlog (kind, details) values ('end', '{"messages": 1}')},
+		'table public.qlog_health',
+		'select public.qlog_check_setup(), _qlog_dump_messages.dump()');
+
+	run($round->{app}, 'create schema _qlog_dump_messages');
+	is(worker()->query($install)->{error}, '42P06', 'the script does not adopt a schema of the role');
+	run($round->{app}, 'drop schema _qlog_dump_messages');
+	run_script($install);
+	step(
+		sub {
+			my $session = worker();
+
+			run($session, $_) foreach 'set search_path = public', @statements;
+		});
+	is(scalar(column("select message_id from public.qlog_messages where queue = '$queue'")), 1, 'the message is restored');
+	verdict('a superuser installs the extension and restores a dump');
+	admin('drop extension qlog_dump_messages cascade');
+	return;
+}
+
 # ---- The subtests
 
 # Code with the faults that this test looks for. If no twin runs here, the other subtests prove nothing.
@@ -276,6 +308,7 @@ my %work = (
 	'the role, in an updated qlog_jobs' => sub { work_of_app($jobs_versions[0]) },
 	qlog_jobs => sub { work_of_superuser('qlog_jobs', $round->{jobs}) },
 	pgmq => sub { work_of_superuser('pgmq', 'pgmq') },
+	qlog_dump_messages => \&work_with_dumps,
 	qlog_router => sub {
 		plan skip_all => 'PL/Proxy is not installed' unless -e "$folder/plproxy.control";
 		admin('create extension plproxy schema pg_catalog');
@@ -310,7 +343,7 @@ sub run_round
 }
 
 # The last two of these remove the qlog that the others need.
-my @extensions = qw(qlog_jobs pgmq qlog_router qlog_own_schema qlog);
+my @extensions = qw(qlog_jobs pgmq qlog_dump_messages qlog_router qlog_own_schema qlog);
 my ($new, $updated) = map { "the role, in $_ qlog_jobs" } 'a new', 'an updated';
 my %plain = (kinds => [qw(routines types)]);
 my %with_set = (kinds => [qw(routines types)], clause => "set work_mem = '4MB'", jobs => 'public');
@@ -367,7 +400,7 @@ sub disturbed
 	return;
 }
 
-my %schema_of = (qlog => 'public', qlog_jobs => 'public', qlog_router => 'public', qlog_own_schema => 'qlog', pgmq => 'pgmq');
+my %schema_of = ((map { $_ => 'public' } @extensions), qlog_own_schema => 'qlog', pgmq => 'pgmq');
 
 foreach my $extension (grep { $has_router || $_ ne 'qlog_router' } @extensions)
 {
@@ -377,7 +410,7 @@ foreach my $extension (grep { $has_router || $_ ne 'qlog_router' } @extensions)
 	  . ({ qlog => '', qlog_router => $plproxy }->{$extension} // 'create extension qlog;');
 
 	disturbed("installing $extension", $setup, work => "create extension $extension", schema => $schema,
-		is_new => $extension ne 'qlog_jobs');
+		is_new => $extension !~ /^qlog_(?:jobs|dump_messages)$/);
 	disturbed("updating $extension", "$setup create extension $extension version '$previous'",
 		work => "alter extension $extension update", schema => $schema) if $previous;
 }
