@@ -9,9 +9,8 @@ use QlogBatches;
 use QlogCitus;
 use Test::More;
 
-my ($coordinator) = QlogCitus->cluster;
+my ($coordinator) = QlogCitus->grown_database;
 
-$coordinator->section_ok('Consume on each worker');
-batches_ok($coordinator, 'postgres', 'qlog');
+batches_ok($coordinator, 'shop', 'qlog');
 
 done_testing();
