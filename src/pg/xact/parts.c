@@ -55,7 +55,7 @@ parts_op_weight(const QlogStaged *staged)
 	switch (op->kind)
 	{
 		case QC_OP_PUSH:
-			return 1 + op->frames_len / (op->fair ? QC_FAIR_RECORD_BYTES : QC_RECORD_RAW_TARGET);
+			return 1 + op->frames_len / QC_RECORD_RAW_TARGET;
 		case QC_OP_DELAY:
 			return 1 + op->count + op->frames_len / QC_RECORD_RAW_TARGET;
 		default:

@@ -64,6 +64,19 @@ foreach my $limit (qw(max_bytes retention_bytes))
 	cmp_ok(bytes_for_a_message($limit), '>', 60_000, "a fair queue with $limit keeps its long records, which compress better");
 }
 
+# Returns the number of entries for a transaction of 20 MB. Each may need a sync.
+sub entries_of_load
+{
+	my ($queue) = @_;
+	my $before = $node->sql('select entries from qlog_stat_log');
+
+	$node->sql("select count(queue_push('$queue', to_json(repeat('x', 1000)))) from generate_series(1, 20000)");
+	return $node->sql('select entries from qlog_stat_log') - $before;
+}
+
+# The background workers may add a few entries.
+cmp_ok(entries_of_load('pushed'), '<', entries_of_load('plain') + 10, 'short records do not split a large transaction further');
+
 $node->sql("select queue_create('small', '$fair');" . batches('small', $each, ''));
 $node->sql('begin;' . batches('large', 4000, '') . 'commit');
 $node->kill9_everything;
