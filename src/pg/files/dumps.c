@@ -295,12 +295,13 @@ qlog_dumps_keep_snapshot(uint64_t mark)
 	return is_kept;
 }
 
-void
+bool
 qlog_dumps_make_way(void)
 {
 	int64		capacity;
 	int64		room = dumps_measure_room(&capacity);
 	bool		is_refusing = qlog_disk_short();
+	bool		is_urgent = is_refusing;
 	int64		now = qlog_monotonic();
 
 	LWLockAcquire(&dumps->lock, LW_EXCLUSIVE);
@@ -310,14 +311,16 @@ qlog_dumps_make_way(void)
 		 * A disk that stays near its limit is no reason, so half of the room must have gone during
 		 * the dump.
 		 */
-		bool		is_filling = room < capacity / NEAR_DIVISOR && room < dump->room / 2;
+		bool		is_filling = room < dump->room / 2;
 
-		if (is_refusing || is_filling)
+		is_urgent |= is_filling;
+		if (is_refusing || (is_filling && room < capacity / NEAR_DIVISOR))
 			dump->gap = QLOG_GAP_DISK_SPACE;
 		else if (now - dump->began > LONGEST_US)
 			dump->gap = QLOG_GAP_TIME_LIMIT;
 	}
 	LWLockRelease(&dumps->lock);
+	return is_urgent;
 }
 
 int

@@ -71,8 +71,11 @@ extern void qlog_dump_release(void);
 extern uint64 qlog_dumps_kept_seq(void);
 extern bool qlog_dumps_keep_snapshot(uint64_t mark);
 
-/* A file stays only for dumps. Take the files from those that are too old, and from all if the disk is filling up. */
-extern void qlog_dumps_make_way(void);
+/*
+ * A file stays only for dumps. Take the files from those that are too old, and from all if the disk is filling up.
+ * Returns true if the room is running out, so that the caller should come back soon.
+ */
+extern bool qlog_dumps_make_way(void);
 
 /* Return the pid of the oldest dump that keeps files and set its age, or return 0. */
 extern int	qlog_dumps_oldest(int64 *age_us);
