@@ -57,6 +57,15 @@ sub start_service
 	return QlogContainers->new(QlogContainers::build($service->{build}{target}), %$service{qw(environment command)})->start;
 }
 
+sub dumps_messages_ok
+{
+	my ($container, $image) = @_;
+
+	sql('shop', 'CREATE EXTENSION qlog_dump_messages', q{SELECT qlog.queue_push('dumped', '1')});
+	my $dump = $container->run('pg_dump', "host=127.0.0.1 user=postgres password=$client{PGPASSWORD} dbname=shop");
+	return like($dump, qr/^message\tdumped\t/m, "pg_dump carries a message in $image");
+}
+
 my $disk = QlogContainers::nearly_full_disk();
 my $mount_point = $services{server}{volumes}[0]{target};
 
@@ -137,6 +146,7 @@ is($address, "http://127.0.0.1:$services{console}{ports}[0]{published}/", '... a
 like($console->run('node', '-e', "fetch('${address}api/queues', { headers: { 'X-Qlog-Token': '$token' } }).then((r) => r.text()).then(console.log)"),
 	qr/"mail"/, '... and lists the queues');
 $console->remove;
+dumps_messages_ok($server, 'the image for development');
 
 
 # ---- The image for production, which must behave as it did in 1.3
@@ -153,6 +163,7 @@ my ($upgrade) = grep { /CREATE EXTENSION/ } map { $_->{code} } page_blocks('doc/
 is(sql('shop', $upgrade, q{SELECT count(*) FROM qlog.queue_pop('mail', 2)}), 2, "the manual's CREATE EXTENSION keeps the messages");
 sql('shop', 'CREATE DATABASE other');
 is(sql('other', 'CREATE EXTENSION qlog', 'SELECT count(*) FROM public.qlog_queues'), 0, 'a new database can create qlog itself');
+dumps_messages_ok($server, 'the image for production');
 $server->remove;
 
 $server = start_server($dev, volumes => [$volume]);
@@ -182,5 +193,6 @@ is($server->run(qw(find /usr -name qlog* -o -name liblmdb*)), '', 'the plain ser
 sql('shop', $upgrade);
 is(sql('shop', q{SELECT state FROM qlog.job_status('jobs', qlog.queue_push('jobs', '[42]'))}), 'ready', 'it finds the extensions in the mounted image');
 is(sql('shop', q{SELECT payload, qlog.queue_ack(lease_id) FROM qlog.queue_pop('jobs')}), '[42]|1', '... and runs a job');
+dumps_messages_ok($server, 'the extension image');
 
 done_testing();
