@@ -53,6 +53,7 @@ def measure_side(fill: str) -> dict[str, float]:
 
 def case_dumps() -> None:
     """the seconds of pg_dump and of its restore for LARGEST messages, and a neighbour's longest pop during the dump"""
+    RESULTS["dumped messages"] = LARGEST
     for side, fill in FILLS.items():
         figures = RESULTS[f"dumps: {side}"] = measure_side(fill)
         print(f"{side:18}", *(f"{name} {value:7.2f}" for name, value in figures.items()), sep="   ")

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import bulk
+import dumps
 from chart import Panel, bars, linear_ticks, lines
 from measure import RESULTS
 from stream import HANDLERS
@@ -125,8 +126,13 @@ def origin(case: str) -> str:
     if "steady" in SETUPS:
         return ""
     setup = SETUPS[case]
-    return (f"These figures are from qlog {setup['qlog']} and PostgreSQL {setup['postgres']}, on {setup['cores']} cores of the processor \"{setup['cpu']}\"."
-            + trial_warning(setup))
+    server = f"PostgreSQL {setup['postgres']},"
+    machine = f"{setup['cores']} cores of the processor \"{setup['cpu']}\""
+    method = (TOP / "doc/benchmarks.md").read_text().partition("<!--bench setup-->")[2].partition("<!--end-->")[0]
+
+    # The server and the machine are named again only if they differ from those under "Method".
+    place = "" if server in method and machine in method else f" and {server} on {machine}"
+    return f"These figures are from qlog {setup['qlog']}{place}.{trial_warning(setup)}"
 
 
 def ceilings_block() -> str:
@@ -199,6 +205,13 @@ def brokers_block() -> str:
             rows.append([work + unit, *(f"**{cell}**" if cell == rounded(float(best(medians))) else cell for cell in cells)])
     head = ["messages a second", *(f"{name} {version}" for name, version in results["versions"].items())]
     return f"{table(head, rows)}\n\n{origin('brokers')}"
+
+
+def dumps_block() -> str:
+    head = [f"{RESULTS['dumped messages']:,} messages", "dump, s", "restore, s", "a neighbour's longest push and pop, ms"]
+    figures = ("dump s", "restore s", "longest pop ms")
+    rows = ([side, *(rounded(RESULTS[f"dumps: {side}"][figure]) for figure in figures)] for side in dumps.FILLS)
+    return f"{table(head, rows)}\n\n{origin('dumps')}"
 
 
 def footprint_block() -> str:
@@ -352,6 +365,8 @@ def main(directory: str) -> None:
             texts["bulk"] = bulk_block()
         if "brokers" in SETUPS:
             texts["brokers"] = brokers_block()
+        if "dumps" in SETUPS:
+            texts["dumps"] = dumps_block()
         if "tenants" in RESULTS:
             texts["tenants"] = tenants_block()
         if "waiting" in RESULTS:
