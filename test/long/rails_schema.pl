@@ -1,5 +1,5 @@
 # With the initializers of the pages for Ruby and pgmq, schema.rb loads into a new database, and into one that has the extensions.
-# Rails writes create_schema only from 7.1 on, so also run this with QLOG_RUBY (QlogRails).
+# Rails writes create_schema only from 7.1 on, and the extensions' schemas from 8 on. So also run this with QLOG_RUBY (QlogRails).
 # Needs: ruby ruby-pg ruby-railties ruby-activerecord ruby-activejob ruby-actionmailer
 
 use strict;
@@ -35,8 +35,8 @@ task_ok('db:schema:load', 'empty', $superuser);
 
 # In an existing database, db:prepare of Rails 6.1 only migrates.
 task_ok($ENV{QLOG_RUBY} ? 'db:prepare' : 'db:schema:load', 'live', 'app');
-is($node->safe_psql($_, q{select count(*) from purchases, pgmq.meta, qlog.qlog_queues, _qlog_jobs.steps}), 0, "$_ has the table and the extensions")
-  foreach qw(empty live);
+my $tables = 'purchases, pgmq.meta, qlog.qlog_queues, _qlog_jobs.steps, _qlog_dump_messages.backlog';
+is($node->safe_psql($_, "select count(*) from $tables"), 0, "$_ has the table and the extensions") foreach qw(empty live);
 $node->stop;
 
 done_testing();
