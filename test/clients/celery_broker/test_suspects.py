@@ -144,6 +144,10 @@ def test_a_third_attempt_waits_if_a_crash_would_make_a_dead_letter(
     make_suspects(shop, 1, losses=2)
     shop.send("note", "mail")
     until(lambda: worker.look(1) or len(worker.held) == 2)
-    for _ in range(3):
+
+    # The mail ends first, because the suspect may join it once the long task has ended.
+    worker.finish("mail", 1)
+    until(lambda: shop.sql("SELECT ready FROM qlog.qlog_stat_queues WHERE queue = 'QUEUE'") == [(1,)])
+    for _ in range(2):
         worker.finish_oldest(1)
     assert worker.got == ["long", "mail", "suspect0"]
