@@ -194,7 +194,7 @@ qc_rouse_for_pop(QcState *st, QcGroup *group, QcRoom *room, QcError *err)
 
 	qc_sleepers_ready(st, group, QC_ROUSE_MAX, &sleepers);
 	if (due)
-		group->rouse_in = 2 * sleepers.n;
+		group->rouse_in = (uint16_t) (2 * sleepers.n);
 	status = qc_rouse(st, &sleepers, room, err);
 	group = rouse_find_group(st, queue_id, group_id);
 	if (!due || group == NULL || group->state != QC_GROUP_LIVE || QC_AT(st, QcQueue, group->queue)->state == QC_QUEUE_DEAD)

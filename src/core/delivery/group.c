@@ -98,7 +98,10 @@ qc_group_kill(QcState *st, QcGroup *group)
 	assert(group->state != QC_GROUP_DEAD);
 	qc_assert_exclusive(st);
 	if (group->state == QC_GROUP_LIVE)
+	{
 		queue->ngroups--;
+		queue->pushed_at_unsubscribe = (uint32_t) queue->pushed;
+	}
 	if (qc_group_scanning(group))
 		queue->nscanning--;
 	group->state = QC_GROUP_DEAD;

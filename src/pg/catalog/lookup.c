@@ -20,6 +20,7 @@
 #include "pg/catalog/names.h"
 #include "pg/catalog/spelling.h"
 #include "pg/catalog/tasks.h"
+#include "pg/shared/refusals.h"
 #include "pg/shared/shmem.h"
 #include "pg/shared/tasks_due.h"
 #include "pg/xact/forwarded.h"
@@ -507,12 +508,15 @@ lookup_check_full(QlogQueue *queue, QlogName name)
 	queue->limit.held = bytes;
 	qlog_unlock_state();
 	if (bytes >= max)
+	{
+		qlog_refusals_count(queue->id, 1);
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
 				 errmsg("queue \"%.*s\" is full", QLOG_NAME(name)),
 				 errdetail("It holds " UINT64_FORMAT " bytes of messages, its max_bytes are "
 						   UINT64_FORMAT ".", bytes, max),
 				 errhint("Let messages be popped and acknowledged, or raise its option max_bytes.")));
+	}
 }
 
 /* Raise an error if the current role may not push, or the queue is paused or full. */

@@ -4,6 +4,13 @@
  */
 #include "pg/health/findings.h"
 
+#include "datatype/timestamp.h"
+
+#include "pg/base/times.h"
+#include "pg/shared/shmem.h"
+
+#define FAILURES_MIN	10		/* in a row */
+
 void
 qlog_health_add(Health *health, Severity severity, const char *code, const char *detail, const char *hint)
 {
@@ -21,4 +28,33 @@ char *
 qlog_health_count(uint64 n, const char *noun)
 {
 	return psprintf(UINT64_FORMAT " %s%s", n, noun, n == 1 ? "" : "s");
+}
+
+int64
+qlog_health_age(const Health *health, int64 at)
+{
+	return Max(health->now - qlog_told(at), 0);
+}
+
+char *
+qlog_health_duration(int64 us)
+{
+	int64		seconds = us / QC_SECOND;
+
+	if (us >= 2 * QC_DAY)
+		return psprintf(INT64_FORMAT " days", us / QC_DAY);
+	if (seconds / SECS_PER_HOUR >= 2)
+		return psprintf(INT64_FORMAT " h", seconds / SECS_PER_HOUR);
+	if (seconds / SECS_PER_MINUTE >= 2)
+		return psprintf(INT64_FORMAT " min", seconds / SECS_PER_MINUTE);
+	return psprintf(INT64_FORMAT " s", seconds);
+}
+
+bool
+qlog_health_only_fails(const Health *health, const QlogStatGroup *group)
+{
+	/* Old failures stop mattering once their messages are gone. */
+	bool		matter = group->in_flight > 0 || qlog_health_age(health, group->last_failure) < health->behind_us;
+
+	return group->failures >= FAILURES_MIN && matter;
 }

@@ -45,12 +45,12 @@ typedef struct Health
 	int64		now;
 	int64		idle_us;
 	int64		behind_us;
+	bool		behind_is_given;	/* by the caller, instead of the default */
 	const QlogStatName *queue;	/* or NULL */
 	const QlogStatGroup *group; /* or NULL */
 	uint64		removed_from;	/* the last queue that was found to have lost unread messages */
-	bool		has_stalled;	/* the next list has been made */
-	List	   *stalled;		/* QlogStatLease: those that are renewed on and on, without
-								 * progress */
+	bool		has_old_leases; /* the next list has been made */
+	List	   *old_leases;		/* QlogStatLease: those that may be held by a hung consumer */
 	List	   *troubled;		/* Troubled */
 	List	   *findings[SEVERITIES];
 } Health;
@@ -60,5 +60,14 @@ extern void qlog_health_add(Health *health, Severity severity, const char *code,
 
 /* Return a number with its noun, as in "1 event" or "2 events". */
 extern char *qlog_health_count(uint64 n, const char *noun);
+
+/* Return the time since an earlier reading of the wall clock. */
+extern int64 qlog_health_age(const Health *health, int64 at);
+
+/* Round a duration down to the largest unit of which it has two. */
+extern char *qlog_health_duration(int64 us);
+
+/* Does the group deserve the finding only_failures? */
+extern bool qlog_health_only_fails(const Health *health, const QlogStatGroup *group);
 
 #endif							/* QLOG_HEALTH_FINDINGS_H */

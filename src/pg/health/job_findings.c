@@ -112,7 +112,8 @@ health_judge_flows(Health *health)
 		memcpy(name.name, queue, name.name_len);
 		qlog_health_add(health, SEVERITY_WARNING, "copied_flows_held",
 						psprintf("A restore or a clone has brought %s, whose follow-up%s held.", qlog_health_count(flows, "open flow"), flows == 1 ? " is" : "s are"),
-						"Bring over the messages of their members, and then call qlog_finish_move().");
+						"Bring over the messages of their members. The owner of the database then calls qlog_finish_move(), "
+						"which also starts the copied handlers and schedules, and gives up the messages left behind.");
 	}
 	health->queue = NULL;
 	SPI_finish();
@@ -137,11 +138,13 @@ static const TaskFinding tasks_findings[] = {
 	{"handler_held", "qlog_handlers",
 		"SELECT queue, consumer_group, format('The handler is held: %%s.', rtrim(held, '.')) FROM %s"
 		" WHERE held NOT IN ('its queue is paused', 'this server is a standby') ORDER BY 1, 2",
-	"Its messages wait, and lose no attempt. Remove the cause, or call handler_set() or handler_drop()."},
+	"Its messages wait, and lose no attempt. Remove the cause. Its owner can also replace it with handler_set(), "
+		"or remove it with handler_drop(), which keeps the messages."},
 	{"schedule_held", "qlog_schedules",
 		"SELECT queue, NULL, format('%%s held. Schedule \"%%s\": %%s.', CASE count(*) WHEN 1 THEN '1 schedule is' ELSE count(*) || ' schedules are' END,"
 		" min(name), rtrim((min(ARRAY[name, held]))[2], '.')) FROM %s WHERE state = 'held' GROUP BY 1 ORDER BY 1",
-	"qlog_schedules has the reason of each. Remove the cause, or call schedule_set() or schedule_drop()."},
+	"qlog_schedules has the reason of each. Remove the cause. A schedule's owner can also replace it with "
+		"schedule_set(), or remove it with schedule_drop()."},
 	{"schedule_late", "qlog_schedules",
 		"SELECT queue, NULL, format('A tick has been due for %%s.', date_trunc('second', now() - min(next_at))) FROM %s"
 		" WHERE state = 'active' AND next_at < now() - $1 * interval '1 us' AND NOT pg_is_in_recovery() GROUP BY 1 ORDER BY 1",
@@ -337,9 +340,12 @@ health_judge_last_ticks(Health *health, const char *view, const Troubled *queue)
 	SPI_finish();
 	MemoryContextDelete(lookup);
 	health_add_tally(health, &dead, "schedule_dead", queue->name,
-					 "qlog_last_ticks has the errors. After a fix, call queue_redrive() or schedule_run().");
+					 "qlog_last_ticks shows the errors to a role that may pop. After a fix, the schedule's owner can push "
+					 "a new tick with schedule_run(), which every consumer group gets. To repeat the dead one instead, "
+					 "see the finding about the dead letters.");
 	health_add_tally(health, &unconsumed, "schedule_unconsumed", queue->name,
-					 "qlog_last_ticks names the consumer group. Give it a handler or a worker that runs, or drop the schedule.");
+					 "qlog_last_ticks names the consumer group. Give it a handler or a worker that runs, or let the "
+					 "schedule's owner drop the schedule.");
 }
 
 /*
@@ -401,10 +407,14 @@ health_judge_timetables(Health *health, const char *view)
 		/* The rows are sorted by queue. Add the findings of a queue after its last row. */
 		if (i + 1 < rows->numvals && strcmp(queue, SPI_getvalue(rows->vals[i + 1], rows->tupdesc, 1)) == 0)
 			continue;
-		health_add_tally(health, &invalid, "schedule_invalid", queue, "Correct its text or its time zone with schedule_set().");
+		health_add_tally(health, &invalid, "schedule_invalid", queue,
+						 "Its owner can correct its text or its time zone with schedule_set(), which replaces the whole "
+						 "definition.");
 		if (ahead != NULL)
 			health_add_for_task(health, "schedule_ahead", queue, NULL, ahead,
-								"To restart such schedules, run: SELECT schedule_set(queue, name, paused => paused) FROM qlog_schedules");
+								psprintf("A role that may push and manage can restart such schedules, whose ticks may then "
+										 "repeat: SELECT schedule_set(queue, name, paused => false) FROM qlog_schedules "
+										 "WHERE queue = %s AND state = 'active'", quote_literal_cstr(queue)));
 		ahead = NULL;
 	}
 	SPI_finish();
@@ -457,7 +467,7 @@ health_judge_jobs_version(Health *health, Oid extension)
 		qlog_health_add(health, SEVERITY_WARNING, "jobs_unsafe",
 						psprintf("Version %s of qlog_jobs has a hole through which any role can run code as a superuser.",
 								 SPI_getvalue(rows->vals[0], rows->tupdesc, 1)),
-						"Run ALTER EXTENSION qlog_jobs UPDATE.");
+						"Let the owner of the extension run ALTER EXTENSION qlog_jobs UPDATE.");
 	SPI_finish();
 }
 
@@ -476,7 +486,7 @@ health_judge_upkeep(Health *health)
 		qlog_health_add(health, SEVERITY_WARNING, "upkeep_held",
 						psprintf("%s holds a step of the upkeep of qlog_jobs, so the flows of all roles may wait.",
 								 SPI_getvalue(rows->vals[i], rows->tupdesc, 1)),
-						"End it with pg_terminate_backend(), or with ROLLBACK PREPARED.");
+						"Its own role or a superuser can roll it back with pg_terminate_backend() or ROLLBACK PREPARED.");
 	SPI_finish();
 }
 

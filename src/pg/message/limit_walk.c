@@ -91,13 +91,13 @@ limit_visit_memory(LimitWalk walk, QlogResource resource, MemoryUse use)
 
 	if (use.may_grow && of_budget > Max(of_ceiling, TIGHT_RATIO))
 	{
-		walk.limit.hint = "Raise qlog.state_memory, on the standbys first. Set qlog.max_state_memory too, so that the memory can still grow.";
+		walk.limit.hint = "Raise qlog.state_memory and restart, on the standbys first. Set qlog.max_state_memory too, so that the memory can still grow.";
 		limit_visit(&walk, resource, use.other, use.other + use.room, use.in_force);
 		return;
 	}
 	if (qlog_state_grows())
-		walk.limit.hint = resource == QLOG_RESOURCE_STATE_MEMORY ? "Raise qlog.max_state_memory, on the standbys first." :
-			"Raise qlog.max_state_memory, or end leases, retries or delayed messages of that queue.";
+		walk.limit.hint = resource == QLOG_RESOURCE_STATE_MEMORY ? "Raise qlog.max_state_memory and restart, on the standbys first." :
+			QLOG_FINISH_OR_RAISE("qlog.max_state_memory");
 	limit_visit(&walk, resource, use.used, use.used + use.ceiling_room, use.in_force && !use.may_grow);
 }
 

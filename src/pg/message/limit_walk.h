@@ -11,19 +11,23 @@
 
 #include "pg/message/stat_copy.h"
 
+/* What to do for a queue that has used up its share of the memory. */
+#define QLOG_FINISH_OR_RAISE(setting) \
+	"Let the consumers finish the leased, retrying and delayed messages of that queue, or raise " setting " and restart."
+
 /* RESOURCE(NAME, "name", what to do if it runs short). The first ones belong to the server, the others to a queue. */
 #define QLOG_RESOURCE_LIST(RESOURCE) \
-	RESOURCE(STATE_MEMORY, "state_memory", "Raise qlog.state_memory, on the standbys first.") \
-	RESOURCE(DEDUP_MEMORY, "dedup_memory", "Raise qlog.dedup_memory, on the standbys first.") \
+	RESOURCE(STATE_MEMORY, "state_memory", "Raise qlog.state_memory and restart, on the standbys first.") \
+	RESOURCE(DEDUP_MEMORY, "dedup_memory", "Raise qlog.dedup_memory and restart, on the standbys first.") \
 	RESOURCE(DISK, "disk", "Make room on that file system.") \
-	RESOURCE(CHECKPOINT_STORE, "checkpoint_store", "Raise qlog.checkpoint_max_size.") \
-	RESOURCE(WAITERS, "waiters", "Raise qlog.max_waiters.") \
-	RESOURCE(MEMORY, "memory", "Raise qlog.state_memory, or end leases, retries or delayed messages of that queue.") \
-	RESOURCE(MAX_BYTES, "max_bytes", "Add consumers, or raise that option.") \
-	RESOURCE(RETENTION, "retention", "Add consumers, or raise that option.") \
-	RESOURCE(RETENTION_BYTES, "retention_bytes", "Add consumers, or raise that option.") \
-	RESOURCE(LEASES, "leases", "Answer the leases, or raise qlog.max_leases_per_cursor.") \
-	RESOURCE(CONSUMER_GROUPS, "consumer_groups", "Unsubscribe the groups that are not needed.") \
+	RESOURCE(CHECKPOINT_STORE, "checkpoint_store", "Raise qlog.checkpoint_max_size and reload.") \
+	RESOURCE(WAITERS, "waiters", "Raise qlog.max_waiters and reload.") \
+	RESOURCE(MEMORY, "memory", QLOG_FINISH_OR_RAISE("qlog.state_memory")) \
+	RESOURCE(MAX_BYTES, "max_bytes", "Let the consumers finish more messages, or raise that option.") \
+	RESOURCE(RETENTION, "retention", "Let the consumers finish more messages, or raise that option.") \
+	RESOURCE(RETENTION_BYTES, "retention_bytes", "Let the consumers finish more messages, or raise that option.") \
+	RESOURCE(LEASES, "leases", "Let the consumers answer their leases, or raise qlog.max_leases_per_cursor and restart.") \
+	RESOURCE(CONSUMER_GROUPS, "consumer_groups", "Unsubscribe the groups that are not needed, which removes their messages for good.") \
 	RESOURCE(GRANTS, "grants", "Grant the privileges to a role, and the role to its members.")
 
 typedef enum QlogResource

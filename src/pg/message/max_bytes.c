@@ -16,6 +16,7 @@
 
 #include "pg/base/report.h"
 #include "pg/log/append.h"
+#include "pg/shared/refusals.h"
 #include "pg/shared/shmem.h"
 #include "pg/xact/parts.h"
 #include "pg/xact/stage_finish.h"
@@ -214,6 +215,8 @@ max_bytes_measure(const QlogTarget *target, Tally *tally)
 		tally->nsubtotals = 0;
 		return max_bytes_measure(target, tally);
 	}
+
+	qlog_refusals_count(target->queue, subtotal.bytes);
 
 	/*
 	 * Refuse the push. A trigger may catch this error and push again for each row. So first cache

@@ -49,7 +49,7 @@ ok($node->poll_sql(q{select pushed > 0 from qlog_stat_queues where queue = 'tick
 is($node->sql(processes('handler')), 3, 'the cap holds');
 is($node->sql(handler('bob', 'state, held')), 'waiting|', 'another handler waits for a process');
 my $waiting = q{select queue, hint from qlog_health(idle => '0 s') where finding = 'handler_waiting'};
-like($node->sql($waiting), qr/^bob\|[^\n]*raise qlog.max_handler_workers.$/, 'which is a finding that names the setting');
+like($node->sql($waiting), qr/^bob\|[^\n]*raise qlog.max_handler_workers and reload.$/, 'which is a finding that names the setting');
 $node->sql(q{drop role gate; select queue_drop('ticks')});
 ok($node->poll_sql('select count(*) from done', 9), 'until one is free');
 is($node->sql($waiting), '', 'and then the finding is gone');

@@ -135,7 +135,7 @@ $node->sql('select pg_drop_replication_slot(slot_name) from pg_replication_slots
 $node->poll_sql('select not pushes_refused from qlog_stat_log');
 is($node->sqlstate(q{do $$ begin loop perform queue_push('state', '1', delay => n * interval '1 h') from generate_series(1, 500) n; commit; end loop; end $$}),
 	'53200', 'state memory is filled');
-finds('memory', 'warning', 'Raise qlog.state_memory');
+finds('memory', 'warning', 'qlog.state_memory and restart');
 $node->sql("select queue_drop('state')");
 $node->poll_sql('select state_memory_used < state_memory_limit / 2 from qlog_stat_log');
 

@@ -1,0 +1,89 @@
+/*
+ * remedies.c
+ *		Wording the steps that several findings advise (remedies.h).
+ */
+#include "pg/health/remedies.h"
+
+#include "utils/builtins.h"
+
+#include "pg/shared/registry.h"
+
+char *
+qlog_remedy_queue(const Health *health)
+{
+	return quote_literal_cstr(pnstrdup(health->queue->name, health->queue->name_len));
+}
+
+char *
+qlog_remedy_group(const QlogStatGroup *group)
+{
+	return quote_literal_cstr(pnstrdup(group->name, group->name_len));
+}
+
+char *
+qlog_remedy_resume(const Health *health, const char *side)
+{
+	return psprintf("Once the reason for the pause is gone, a role that may manage the queue can end it with "
+					"queue_resume(%s, '%s').", qlog_remedy_queue(health), side);
+}
+
+char *
+qlog_remedy_terminate(const char *condition, int pid, const char *effect)
+{
+	return psprintf("%s, its own role or a superuser can call pg_terminate_backend(%d), which %s.",
+					condition, pid, effect);
+}
+
+bool
+qlog_remedy_has_handler(uint64 queue, const QlogStatGroup *group)
+{
+	const QlogRegistryHandler *handler;
+	bool		found;
+
+	if (qlog_registry_is_empty())
+		return false;
+	qlog_lock_state_shared();
+	handler = qlog_registry_find(queue, (QlogName) {group->name, group->name_len});
+	found = handler != NULL && handler->workers > 0;
+	qlog_unlock_state();
+	return found;
+}
+
+/* Return the option that holds the group's messages back, or NULL. */
+static const char *
+remedy_limiting_option(const QlogStatGroup *group, const QlogStatOverdue *overdue)
+{
+	if (group->at_limit != NULL)
+		return group->at_limit;
+
+	/* Partitions at a limit are the cause only if the consumers keep up with the others. */
+	if (group->backlog.ready > 0 && group->waiting == 0)
+		return NULL;
+	if (overdue->awaits_token)
+		return "partition_rate_limit";
+	return overdue->awaits_place ? "partition_concurrency" : NULL;
+}
+
+const char *
+qlog_remedy_backlog(const Health *health, uint64 queue, const QlogStatGroup *group, const QlogStatOverdue *overdue)
+{
+	const char *option = remedy_limiting_option(group, overdue);
+
+	if (health->queue->flags & QC_QUEUE_NO_POP)
+		return psprintf("Pops are paused. %s", qlog_remedy_resume(health, "pop"));
+	if (option != NULL)
+		return psprintf("The queue option %s holds the messages back. Push fewer messages, or let a role that may "
+						"manage the queue raise it with queue_set().", option);
+	if (qlog_health_only_fails(health, group))
+		return "The deliveries fail, so more consumers will not help. See the finding only_failures.";
+	if (group->backlog.ready == 0 && group->backlog.blocked > 0)
+		return "More consumers will not help. qlog_blocked_partitions shows what blocks the messages.";
+	if (group->backlog.ready == 0)
+		return "More consumers will not help, because the messages are leased, retrying or postponed. "
+			"qlog_messages shows their state.";
+	if (qlog_remedy_has_handler(queue, group))
+		return "qlog_handlers shows whether the group's handler is held, waits for a process, or uses all its workers.";
+	if (group->backlog.blocked > 0)
+		return "More consumers help only with the ready messages. qlog_blocked_partitions shows what blocks the others.";
+	return "Start or add consumers.";
+}
