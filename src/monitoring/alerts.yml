@@ -38,7 +38,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'The queue logs on {{ $labels.instance }} are damaged.'
-          description: Read qlog_damage and check the disk. qlog_repair() lists the affected messages and changes nothing by default.
+          description: Read qlog_damage and check the disk. qlog_verify() names the damaged queues of a database. For each, a superuser's qlog_repair('queue') lists the affected messages, and changes nothing.
 
       - alert: QlogDiskFilling
         expr: predict_linear(qlog_log_disk_free_bytes[1h], 12 * 3600) < 0
@@ -46,7 +46,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The disk of {{ $labels.instance }} will be full within twelve hours.'
-          description: Pushes are refused earlier, at qlog.disk_high_pct. Look for the largest live_bytes in qlog_stat_queues.
+          description: Pushes are refused earlier, at qlog.disk_high_pct. Sum bytes in qlog_files by queue and held_by, in each database. If they are few, other files fill the disk.
 
       - alert: QlogDiskHigh
         expr: qlog_limit_disk_ratio > 0.9
@@ -60,28 +60,28 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The state memory on {{ $labels.instance }} is {{ $value | humanizePercentage }} full.'
-          description: qlog_check_setup() names the queue that is slowed or refused first. Relieve it, or raise the setting that its hint names, and restart.
+          description: qlog_check_setup() names the queue that is slowed or refused first. Let its consumers finish their messages, or let a superuser raise the setting that its hint names, and restart.
 
       - alert: QlogDedupMemoryHigh
         expr: qlog_limit_dedup_memory_ratio > 0.7
         labels: {severity: warning}
         annotations:
           summary: 'qlog.dedup_memory on {{ $labels.instance }} is {{ $value | humanizePercentage }} full.'
-          description: Beyond it, pushes with a dedup id get slower. Shorten dedup_window, or raise the setting and restart.
+          description: Beyond it, pushes with a dedup id get slower. Let a superuser raise the setting and restart. A shorter dedup_window helps too, but lets later duplicates through.
 
       - alert: QlogCheckpointStoreHigh
         expr: qlog_limit_checkpoint_store_ratio > 0.7
         labels: {severity: warning}
         annotations:
           summary: 'The checkpoint store on {{ $labels.instance }} has {{ $value | humanizePercentage }} of its largest size.'
-          description: Pushes are refused when it is full. Raise qlog.checkpoint_max_size and reload.
+          description: Pushes are refused when it is full. Let a superuser raise qlog.checkpoint_max_size and reload. At 100%, last_error in qlog_stat_workers may name another cause.
 
       - alert: QlogWaitersHigh
         expr: qlog_limit_waiters_ratio > 0.7
         labels: {severity: warning}
         annotations:
           summary: 'A database on {{ $labels.instance }} has {{ $value | humanizePercentage }} of qlog.max_waiters waiting.'
-          description: Further waits will be refused. Raise the setting together with the size of the pool.
+          description: Further waits will be refused. Let a superuser raise the setting together with the size of the pool, and reload.
 
       - alert: QlogDutyFailing
         expr: qlog_worker_failing == 1
@@ -114,7 +114,7 @@ groups:
         labels: {severity: info}
         annotations:
           summary: 'Message traces on {{ $labels.instance }} have gaps.'
-          description: No message is affected. Raise trace_every of the busiest traced queues, and check the sweeper in qlog_stat_workers.
+          description: No message is affected. Check the sweeper in qlog_stat_workers. A role that may manage a busy queue can raise its trace_every, which records fewer events.
 
   - name: qlog-queues
     rules:
@@ -126,7 +126,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.database }}/{{ $labels.queue }} has used up its share of the state memory.'
-          description: Its pops are held back, or its delayed pushes refused. Answer its leases, purge its retries, or cancel its delayed messages.
+          description: Its pops are held back, or its delayed pushes refused. Let its consumers finish their messages, or let a superuser raise the memory and restart. If a role that may manage the queue runs DELETE FROM qlog_messages WHERE queue = '{{ $labels.queue | reReplaceAll "'" "''" }}' AND state = 'retrying', that removes the queue's retrying jobs for good.
 
       - alert: QlogQueueMemoryHigh
         expr: >-
@@ -135,7 +135,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.database }}/{{ $labels.queue }} has {{ $value | humanizePercentage }} of its share of the state memory.'
-          description: qlog_stat_queues shows whether leases, retries or delayed messages fill it.
+          description: leased and delayed in qlog_stat_queues show what fills it. delayed includes the retrying messages.
 
       - alert: QlogQueueNearlyFull
         expr: >-
@@ -144,7 +144,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.database }}/{{ $labels.queue }} has {{ $value | humanizePercentage }} of its max_bytes.'
-          description: Pushes will be refused. Add consumers, purge dead letters, or raise the option.
+          description: Pushes will be refused. The hint of limit_max_bytes in qlog_health says whether a backlog, dead letters or delayed messages fill the queue. A role that may manage it can raise the option.
 
       - alert: QlogRetentionNear
         expr: >-
@@ -153,7 +153,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The unread messages of {{ $labels.database }}/{{ $labels.queue }} have {{ $value | humanizePercentage }} of the age or size at which they are removed.'
-          description: Add consumers, or raise retention or retention_bytes.
+          description: The hint in qlog_health names the consumer group that is furthest behind, and why. A role that may manage the queue can raise retention or retention_bytes.
 
       - alert: QlogManyLeases
         expr: >-
@@ -171,7 +171,7 @@ groups:
         labels: {severity: info}
         annotations:
           summary: '{{ $labels.database }}/{{ $labels.queue }} has {{ $value | humanizePercentage }} of the consumer groups or grants that a queue can have.'
-          description: Unsubscribe groups that are not needed, and grant privileges through a common role.
+          description: A role that may manage the queue can unsubscribe groups that are not needed, which removes their messages for good. Its owner can grant privileges through a common role.
 
       - alert: QlogConsumersStopped
         expr: >-
@@ -181,7 +181,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Nobody reads the messages of {{ $labels.database }}/{{ $labels.queue }}{{ with $labels.consumer_group }} (group {{ . }}){{ end }}.'
-          description: Start its consumers. If the group is no longer needed, queue_unsubscribe() lets its messages go.
+          description: Start its consumers. If the group is not needed, follow the hint of no_consumer in qlog_health. A queue that loses its last group keeps every message.
 
       - alert: QlogConsumersFailing
         expr: >-
@@ -191,7 +191,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'All deliveries of {{ $labels.database }}/{{ $labels.queue }}{{ with $labels.consumer_group }} (group {{ . }}){{ end }} fail.'
-          description: last_error in qlog_messages says why. queue_pause() keeps the messages from using up their attempts.
+          description: last_error in qlog_messages says why, to a role that may pop. To keep the messages from using up their attempts, a role that may manage the queue can call queue_pause('{{ $labels.queue | reReplaceAll "'" "''" }}', 'pop'). That stops the pops of all its groups, and pushes go on.
 
       - alert: QlogLeaseHeldLong
         expr: >-
@@ -210,7 +210,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.database }}/{{ $labels.queue }}{{ with $labels.consumer_group }} (group {{ . }}){{ end }} is {{ $value | humanizeDuration }} behind.'
-          description: Add consumers. If they are idle, qlog_blocked_partitions says what holds the messages up.
+          description: The hint of behind in qlog_health names the cause. More consumers help only if the messages are ready, and not if they are blocked, paused or at a limit.
 
       - alert: QlogLeasesExpiring
         expr: >-
@@ -220,7 +220,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'More than 5% of the deliveries of {{ $labels.database }}/{{ $labels.queue }} time out.'
-          description: Consumers crash or work longer than their lease. Raise the option lease, or call queue_renew().
+          description: Consumers crash or work longer than their lease. Let them call queue_renew(), or let a role that may manage the queue raise its option lease.
 
       - alert: QlogNewDeadLetters
         expr: >-
@@ -229,7 +229,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.database }}/{{ $labels.queue }} has new dead letters.'
-          description: qlog_dead_letters has the reasons. After a fix, queue_redrive(..., only_group => true) delivers the messages again.
+          description: qlog_dead_letters shows the reasons to a role that may pop. After a fix, the call in the hint of qlog_health delivers the messages again, only to the group in which they failed.
 
       - alert: QlogFlowsHeld
         expr: >-
@@ -278,7 +278,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The last tick of a schedule of {{ $labels.database }}/{{ $labels.queue }} has died.'
-          description: Its work is not done. qlog_last_ticks has the schedule and the error.
+          description: Its work is not done. qlog_last_ticks has the schedule, and shows the error to a role that may pop.
 
       - alert: QlogTickUnconsumed
         expr: >-
@@ -306,7 +306,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Retention has removed unread messages from {{ $labels.database }}/{{ $labels.queue }}.'
-          description: A consumer group is further behind than retention or retention_bytes allows.
+          description: A consumer group is further behind than retention or retention_bytes allows. Look for the largest lag or an old last_poll in qlog_stat_consumer_groups. In a queue without groups this is normal, so exempt it.
 
   - name: qlog-replication
     rules:
@@ -315,7 +315,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} has removed WAL that the standby {{ $labels.standby }} needs.'
-          description: Unless an archive has that WAL, rebuild the standby from a base backup. Consider a higher max_slot_wal_keep_size.
+          description: Unless an archive has that WAL, rebuild the standby from a base backup. A role with REPLICATION must drop the slot, and create it again if the standby is to use it. Consider a higher max_slot_wal_keep_size.
 
       - alert: QlogStandbyAway
         expr: >-
@@ -325,7 +325,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The standby {{ $labels.standby }} is not connected to {{ $labels.instance }}.'
-          description: It receives no messages, and its slot keeps WAL. Start the standby, or drop the slot.
+          description: It receives no messages, and its slot keeps WAL. Start the standby. If it is gone for good, a role with REPLICATION can drop the slot, which gives up that WAL.
 
       - alert: QlogStandbyBehind
         expr: qlog_replication_flush_lag_bytes > 64 * 2^20
