@@ -114,7 +114,10 @@ CREATE VIEW _qlog_jobs.queues AS
              ELSE false END AS is_native,
         (_qlog_jobs.live_queue(present_id)).*
     FROM (SELECT k.*, CASE WHEN (_qlog_jobs.live_queue(k.qlog_id)).created_at = k.created_at
-                           THEN k.qlog_id ELSE _qlog_jobs.search_queue(k) END AS present_id
+                               THEN k.qlog_id
+                           -- The search would find nothing, and many dropped queues may have outcomes.
+                           WHEN k.missing_since IS NOT NULL AND k.created_at IS NOT NULL THEN NULL
+                           ELSE _qlog_jobs.search_queue(k) END AS present_id
           FROM _qlog_jobs.known_queues AS k) AS k;
 
 CREATE OR REPLACE VIEW @extschema@.job_queues WITH (security_invoker) AS

@@ -30,10 +30,13 @@ DECLARE
     mark bigint := mark_of('queues_mark');
     ids int[] := ARRAY(SELECT queue_id FROM known_queues WHERE queue_id > mark
                        ORDER BY queue_id LIMIT 100);
+    has_changed boolean;
 BEGIN
     -- After the last queue, the next round begins at 0.
     PERFORM setval('queues_mark', coalesce(ids[100], 0));
-    RETURN follow_queues(ids) AND ids[100] IS NOT NULL;
+    has_changed := follow_queues(ids);
+    has_changed := note_gone_queues(ids) OR has_changed;
+    RETURN has_changed AND ids[100] IS NOT NULL;
 END $$;
 
 -- Reads a page of the dead letters between two places, and notes a member of each flow among them.
@@ -349,6 +352,8 @@ END $$;
 -- minutes, each mark goes back to the first row that is there.
 CREATE FUNCTION _qlog_jobs.look_back() RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
+    -- This is the last step, so the others have just deleted what has expired.
+    PERFORM forget_gone_queues();
     IF mark_to_time(mark_of('look_back_mark')) BETWEEN now() - interval '10 min' AND now() THEN
         RETURN false;
     END IF;
