@@ -10,6 +10,7 @@
 #include "pg/catalog/acl.h"
 #include "pg/catalog/options.h"
 #include "pg/shared/shmem.h"
+#include "pg/xact/stage_catalog.h"
 
 /* The id and name of a consumer group, copied under the state lock. */
 typedef struct GroupName
@@ -165,23 +166,25 @@ qlog_definition_groups(const QlogQueue *queue)
 	GroupName  *names = palloc(QC_GROUPS_MAX * sizeof(GroupName));
 	uint32		n = definition_copy_group_names(queue->id, names);
 	List	   *groups = queue->own ? list_make1(makeString("")) : NIL;
+	List	   *changes = qlog_stage_group_changes(queue->id);
 
 	qsort(names, n, sizeof(GroupName), definition_compare_groups);
 	for (uint32 i = 0; i < n; i++)
 		groups = lappend(groups, makeString(pnstrdup(names[i].text, names[i].len)));
 	pfree(names);
-	for (uint32 i = 0; i < qlog_stage.ngroups; i++)
+	for (int i = list_length(changes) - 1; i >= 0; i--)
 	{
-		const QlogGroupChange *change = &qlog_stage.groups[i];
+		const QlogGroupChange *change = list_nth(changes, i);
 		String	   *name;
 
-		if (change->queue != queue->id || change->kind == QLOG_GROUP_SOUGHT)
+		if (change->kind == QLOG_GROUP_SOUGHT)
 			continue;
 		name = makeString(pnstrdup(change->name, change->name_len));
 		groups = list_delete(groups, name);
 		if (change->kind == QLOG_GROUP_CREATED)
 			groups = change->name_len == 0 ? lcons(name, groups) : lappend(groups, name);
 	}
+	list_free(changes);
 	return groups;
 }
 

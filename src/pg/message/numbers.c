@@ -6,6 +6,7 @@
 
 #include <stdatomic.h>
 
+#include "utils/hsearch.h"
 #include "utils/memutils.h"
 
 #include "pg/shared/shmem.h"
@@ -15,11 +16,11 @@
 /* The counter of a queue that this transaction creates, and that the state does not know yet. */
 typedef struct OwnCounter
 {
-	uint64		queue;
+	uint64		queue;			/* the key */
 	_Atomic uint64_t last;
 } OwnCounter;
 
-static List *own_counters;		/* in TopTransactionContext */
+static HTAB *own_counters;		/* in TopTransactionContext; a restore has thousands */
 
 /* Guesses at the staged effects of queues, by id modulo RECENT_QUEUES. */
 static uint32 recent_ops[RECENT_QUEUES];
@@ -28,29 +29,26 @@ static void
 numbers_forget_own(void *arg)
 {
 	(void) arg;
-	own_counters = NIL;
+	own_counters = NULL;
 }
 
 static OwnCounter *
 numbers_own_counter(uint64 queue)
 {
 	static MemoryContextCallback at_end = {.func = numbers_forget_own};
-	MemoryContext caller;
 	OwnCounter *counter;
+	bool		is_known;
 
-	for (int i = list_length(own_counters); i-- > 0;)
+	if (own_counters == NULL)
 	{
-		counter = list_nth(own_counters, i);
-		if (counter->queue == queue)
-			return counter;
-	}
-	caller = MemoryContextSwitchTo(TopTransactionContext);
-	counter = palloc0(sizeof(OwnCounter));
-	counter->queue = queue;
-	own_counters = lappend(own_counters, counter);
-	if (list_length(own_counters) == 1)
+		HASHCTL		control = {.keysize = sizeof(uint64), .entrysize = sizeof(OwnCounter), .hcxt = TopTransactionContext};
+
+		own_counters = hash_create("qlog own counters", 8, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 		MemoryContextRegisterResetCallback(TopTransactionContext, &at_end);
-	MemoryContextSwitchTo(caller);
+	}
+	counter = hash_search(own_counters, &queue, HASH_ENTER, &is_known);
+	if (!is_known)
+		atomic_init(&counter->last, 0);
 	return counter;
 }
 

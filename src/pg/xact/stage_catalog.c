@@ -2,8 +2,13 @@
  * stage_catalog.c
  *		Staged changes of queues, partitions and consumer groups, which only this transaction sees.
  *
- * The lists are searched from the back, so the newest change counts.
+ * The newest change counts. A restore changes thousands of queues in one transaction, so the lists have indexes.
  */
+#include "pg/xact/stage_catalog.h"
+
+#include "common/hashfn.h"
+
+#include "pg/xact/chains.h"
 #include "pg/xact/stage_int.h"
 
 /* An element of QlogStage.partitions. All fields before `id` are its key. */
@@ -14,6 +19,17 @@ typedef struct NewPartition
 	char		name[QLOG_NAME_MAX];	/* filled up with zeros */
 	uint64		id;
 } NewPartition;
+
+/* While a list has no array, its indexes are left from an earlier transaction. */
+static QlogChains changes_by_name;
+static QlogChains changes_by_id;
+static QlogChains groups_by_queue;
+
+static uint32
+stage_hash_name(QlogName name)
+{
+	return hash_bytes((const unsigned char *) name.text, name.len);
+}
 
 void
 qlog_stage_alter(const QcQueueAlter *alter, const QcQueueAlterItem *items, uint32 nitems)
@@ -27,6 +43,10 @@ qlog_stage_change(QlogChangeKind kind, const QlogQueue *queue, QlogName name)
 	QlogChange *change;
 
 	qlog_stage_charge(sizeof(QlogChange));
+	if (qlog_stage.changes == NULL)
+		changes_by_name = changes_by_id = (QlogChains) {0};
+	qlog_chains_add(&changes_by_name, qlog_stage.nchanges, stage_hash_name(name));
+	qlog_chains_add(&changes_by_id, qlog_stage.nchanges, qlog_chains_hash_id(queue->id));
 	qlog_stage.changes = qlog_stage_grow(qlog_stage.changes, qlog_stage.nchanges, &qlog_stage.maxchanges,
 										 sizeof(QlogChange), 4);
 	change = &qlog_stage.changes[qlog_stage.nchanges++];
@@ -45,7 +65,10 @@ stage_is_named(const QlogChange *change, QlogName name)
 const QlogChange *
 qlog_stage_find_queue(QlogName name)
 {
-	for (uint32 i = qlog_stage.nchanges; i-- > 0;)
+	if (qlog_stage.nchanges == 0)
+		return NULL;
+	for (uint32 i = qlog_chains_newest(&changes_by_name, qlog_stage.nchanges, stage_hash_name(name));
+		 i != QLOG_CHAIN_END; i = qlog_chains_previous(&changes_by_name, i))
 	{
 		const QlogChange *change = &qlog_stage.changes[i];
 
@@ -58,7 +81,10 @@ qlog_stage_find_queue(QlogName name)
 const QlogChange *
 qlog_stage_find_queue_id(uint64 id)
 {
-	for (uint32 i = qlog_stage.nchanges; i-- > 0;)
+	if (qlog_stage.nchanges == 0)
+		return NULL;
+	for (uint32 i = qlog_chains_newest(&changes_by_id, qlog_stage.nchanges, qlog_chains_hash_id(id));
+		 i != QLOG_CHAIN_END; i = qlog_chains_previous(&changes_by_id, i))
 	{
 		const QlogChange *change = &qlog_stage.changes[i];
 
@@ -126,6 +152,9 @@ qlog_stage_group(QlogGroupChangeKind kind, uint64 queue, uint64 group, bool own,
 	QlogGroupChange *change;
 
 	qlog_stage_charge(sizeof(QlogGroupChange));
+	if (qlog_stage.groups == NULL)
+		groups_by_queue = (QlogChains) {0};
+	qlog_chains_add(&groups_by_queue, qlog_stage.ngroups, qlog_chains_hash_id(queue));
 	qlog_stage.groups = qlog_stage_grow(qlog_stage.groups, qlog_stage.ngroups, &qlog_stage.maxgroups,
 										sizeof(QlogGroupChange), 4);
 	change = &qlog_stage.groups[qlog_stage.ngroups++];
@@ -137,10 +166,32 @@ qlog_stage_group(QlogGroupChangeKind kind, uint64 queue, uint64 group, bool own,
 	memcpy(change->name, name.text, name.len);
 }
 
+/* Return the number of the newest change of a group that may be one of this queue, or QLOG_CHAIN_END. */
+static uint32
+stage_newest_group(uint64 queue)
+{
+	if (qlog_stage.ngroups == 0)
+		return QLOG_CHAIN_END;
+	return qlog_chains_newest(&groups_by_queue, qlog_stage.ngroups, qlog_chains_hash_id(queue));
+}
+
+List *
+qlog_stage_group_changes(uint64 queue)
+{
+	List	   *changes = NIL;
+
+	for (uint32 i = stage_newest_group(queue); i != QLOG_CHAIN_END; i = qlog_chains_previous(&groups_by_queue, i))
+	{
+		if (qlog_stage.groups[i].queue == queue)
+			changes = lappend(changes, &qlog_stage.groups[i]);
+	}
+	return changes;
+}
+
 const QlogGroupChange *
 qlog_stage_find_group(uint64 queue, QlogName name)
 {
-	for (uint32 i = qlog_stage.ngroups; i-- > 0;)
+	for (uint32 i = stage_newest_group(queue); i != QLOG_CHAIN_END; i = qlog_chains_previous(&groups_by_queue, i))
 	{
 		const QlogGroupChange *change = &qlog_stage.groups[i];
 
@@ -156,7 +207,7 @@ qlog_stage_count_groups(uint64 queue)
 {
 	int64		n = 0;
 
-	for (uint32 i = 0; i < qlog_stage.ngroups; i++)
+	for (uint32 i = stage_newest_group(queue); i != QLOG_CHAIN_END; i = qlog_chains_previous(&groups_by_queue, i))
 	{
 		const QlogGroupChange *change = &qlog_stage.groups[i];
 
@@ -172,7 +223,7 @@ qlog_stage_next_group(uint64 queue)
 {
 	uint64		id = QC_DEFAULT_GROUP + 1;
 
-	for (uint32 i = 0; i < qlog_stage.ngroups; i++)
+	for (uint32 i = stage_newest_group(queue); i != QLOG_CHAIN_END; i = qlog_chains_previous(&groups_by_queue, i))
 	{
 		if (qlog_stage.groups[i].queue == queue && qlog_stage.groups[i].group >= id)
 			id = qlog_stage.groups[i].group + 1;
