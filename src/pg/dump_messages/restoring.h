@@ -34,6 +34,7 @@ typedef struct QlogRestoredQueue
 	/* From the last row on. */
 	bool		was_restored;	/* from the same dump */
 	uint64		id;				/* of the queue here, if that is locked for the messages */
+	bool		may_run_early;	/* a handler can take its jobs while the tables are still loading */
 	QlogQueue	successor;		/* its id is 0 unless it is to be filled */
 } QlogRestoredQueue;
 

@@ -1,0 +1,129 @@
+# The usual ways to restore bring both rows and jobs, and a restore says when it cannot be sure of that.
+
+use strict;
+use warnings;
+
+use PostgreSQL::Test::Utils;
+use QlogExactDump;
+use QlogNode;
+use Test::More;
+
+my $node = QlogNode->started('main', conf => [ 'fsync = off', 'qlog.shards = 2', 'log_min_messages = error' ]);
+my $dump = PostgreSQL::Test::Utils::tempdir() . '/shop.dump';
+my $table = 'create table orders (id int primary key, is_mailed bool default false)';
+my $counts = q{select count(*), (select count(*) from qlog_messages) from orders};
+my @messages_only = qw(--data-only --schema=_qlog_dump_messages);
+
+sub in_db { return $node->safe_psql($_[0], $_[1]) }
+sub restore { my ($database, @options) = @_; return run_tool($node, 'pg_restore', '-d', $database, @options, $dump) }
+
+# Makes a database with the schema of the shop.
+sub migrated
+{
+	my ($name, $more) = @_;
+
+	in_db(new_database($node, $name), "$table; grant create on database $name to public;" . ($more // ''));
+	return $name;
+}
+
+$node->sql('create role "Billing"; create role deputy in role "Billing"; create role web login');
+migrated(
+	'shop', q{insert into orders select generate_series(1, 5); set role "Billing";
+	select queue_push('mail', to_json(n)) from generate_series(1, 5) as n});
+run_tool($node, qw(pg_dump -Fc shop -f), $dump);
+
+subtest '--disable-triggers' => sub {
+	is(restore(migrated('untriggered'), qw(-a -1 --disable-triggers))->{errors}, '', 'the restore says nothing');
+	is(in_db('untriggered', $counts), '5|5', 'it brings rows and jobs');
+	is( in_db(
+			'untriggered', q{select string_agg(distinct tgenabled::text, '') from pg_trigger
+			where tgrelid in ('qlog_dumped_queues'::regclass, '_qlog_dump_messages.backlog'::regclass)}),
+		'A', 'the triggers still fire in every session');
+	like(
+		run_tool($node, qw(psql -XU web untriggered -c), 'alter table _qlog_dump_messages.backlog disable trigger all')->{errors},
+		qr/must be owner/, 'an ordinary role is refused');
+	is( in_db(
+			'untriggered', q{create table backlog (id int references orders); alter table backlog disable trigger all;
+			insert into backlog values (99) returning id}),
+		99, "a user's table of that name is not spared");
+};
+
+subtest 'a queue of another owner' => sub {
+	restore(migrated('taken', q{set role web; select queue_create('mail')}), '-a');
+	is(in_db('taken', $counts), '5|0', 'a role gets no messages by taking the name');
+	like(in_db('taken', q{select detail from qlog_health where finding = 'restore_incomplete'}),
+		qr/give it to role "Billing" with queue_owner/, 'qlog_health says what to do');
+	in_db('taken', q{select queue_owner('mail', '"Billing"')});
+	restore('taken', @messages_only);
+	is(in_db('taken', $counts) . findings_of($node, 'taken'), '5|5', 'that brings the messages');
+
+	my %creators = (
+		member => 'set role deputy',
+		restorer => 'reset role',
+		database_owner => 'alter database database_owner owner to web; set role web');
+	foreach my $name (sort keys %creators)
+	{
+		restore(migrated($name, "$creators{$name}; select queue_create('mail')"), '-a');
+		is(in_db($name, $counts), '5|5', "the $name may have created the queue");
+	}
+	my $script = run_tool($node, qw(pg_dump -a shop))->{output} =~ s/Billing/Nobody/gr;
+	run_tool($node, qw(psql -X), migrated('no_roles', q{set role web; select queue_create('mail')}), \$script);
+	is(in_db('no_roles', $counts), '5|5', 'and so may any role if the dumped owner is missing');
+};
+
+subtest 'the highest id of an import' => sub {
+	my $highest = 'ffffffff-ffff-8fff-bfff-ffffffffffff';
+
+	in_db(
+		new_database($node, 'imported'), qq{select queue_create('numbers', '{"numbered": true}');
+		select queue_push('numbers', '1'), queue_push('other', '1');
+		select queue_import('numbers', jsonb_populate_record(m, '{"message_id": "$highest"}'), null::regclass)
+		from queue_export('numbers') as m});
+	my $script = run_tool($node, qw(pg_dump -a imported))->{output};
+	is(run_tool($node, qw(psql -X), new_database($node, 'imported_copy'), \$script)->{errors}, '', 'the restore accepts it');
+	is_deeply(contents_of($node, 'imported_copy'), contents_of($node, 'imported'), 'all queues are whole');
+	my $push = q{select queue_push('numbers', '2')};
+	like(in_db('imported_copy', $push), qr/^0/, 'the counter has not run out');
+};
+
+subtest 'a handler of the target' => sub {
+	my $warning = qr/a handler may run the restored jobs of queue "mail"/;
+	my $handler = q{create function mail(payload json) returns void language sql
+		as 'update public.orders set is_mailed = true where id = payload::text::int';
+		select queue_create('mail'); select handler_set('mail', 'mail'%s);};
+	my $warns = sub {
+		my ($database, @options) = @_;
+		my $mark = -s $node->logfile;
+
+		restore($database, '-a', @options);
+		return $node->log_contains($warning, $mark);
+	};
+
+	ok($warns->(migrated('early', sprintf $handler, '')), "the server's log warns, whatever its level");
+	like(restore(migrated('told', sprintf $handler, ''), qw(-a -v))->{errors}, qr/WARNING: +$warning/, 'so does the session');
+	ok(!$warns->(migrated('atomic', sprintf $handler, ''), '-1'), 'a single transaction draws no warning');
+	ok($node->poll_query_until('atomic', 'select bool_and(is_mailed) from orders'), 'and each job finds its row');
+	ok(!$warns->(migrated('manual', sprintf $handler, ', workers => 0')), 'nor does a handler without workers');
+	ok(!$warns->(migrated('paused', sprintf($handler, '') . q{select queue_pause('mail', 'pop')})), 'or a paused queue');
+	ok(!$warns->(migrated('plain')), 'or a queue without a handler');
+};
+
+subtest 'many queues, beside savepoints' => sub {
+	my $queues = q{select count(*), count(distinct queue), count(*) filter (where queue = 'q' || payload) from qlog_messages};
+
+	in_db(
+		new_database($node, 'many'), q{select queue_create('q' || n), queue_subscribe('q' || n, 'g' || n % 7)
+		from generate_series(1, 150) as n;
+		select queue_push('q' || n, to_json(n)) from generate_series(1, 150) as n});
+	my $undone = q{savepoint s;
+		select queue_create('q' || n), queue_subscribe('q' || n, 'undone') from generate_series(300, 1, -1) as n;
+		rollback to s;};
+	my $script = "begin; select queue_create('kept'); $undone" . run_tool($node, qw(pg_dump -a many))->{output} . 'commit';
+	is(run_tool($node, qw(psql -X), new_database($node, 'many_copy'), \$script)->{errors}, '', 'the restore says nothing');
+	is(in_db('many_copy', $queues), '300|150|300', 'each group has the job of its queue');
+	in_db('many_copy', q{select queue_drop('kept')});
+	is_deeply(contents_of($node, 'many_copy'), contents_of($node, 'many'), 'nothing is left of what was rolled back');
+};
+$node->stop;
+
+done_testing();
