@@ -1,7 +1,7 @@
 # A user without sudo follows doc/install.md: first into a prefix of its own, which PostgreSQL 18 finds through
 # extension_control_path, and then into the environment of conda-forge that has PostgreSQL and the libraries.
 #
-# Needs from conda-forge: postgresql=18 lmdb zstd xxhash
+# Needs from conda-forge: postgresql=18 lmdb zstd xxhash gcc_linux-64 sysroot_linux-64=2.17
 # Needs root
 
 use strict;
@@ -27,7 +27,7 @@ sub as_user
 	my ($script) = @_;
 	my @environment = (
 		"HOME=$home", "CONDA_PREFIX=$conda", "PATH=$home/bin:$conda/bin:/usr/bin:/bin", 'LC_ALL=C.UTF-8',
-		"PGHOST=$home", 'PGDATABASE=postgres', "PGDATA=$home/data", 'MAKEFLAGS=-s');
+		"PGHOST=$home", 'PGDATABASE=postgres', "PGDATA=$home/data", 'MAKEFLAGS=-s -j2');
 	my @command = ('setpriv', "--reuid=$uid", "--regid=$gid", '--clear-groups', 'env', '-i', @environment);
 	my ($output, $errors);
 
@@ -74,16 +74,17 @@ END { local $?; as_user('pg_ctl -s -m immediate stop') if $home && -e "$home/dat
 mkdir "$home/$_" or die $! foreach qw(tree bin);
 system("tar -c -C '$ENV{TEST_SOURCE}' --exclude=node_modules Makefile qlog.control sql src doc/man | tar -x -C $home/tree") == 0
   or die 'could not copy the tree';
+system('chown', '-R', "$uid:$gid", $home) == 0 or die 'could not give the tree away';
 put('bin/sudo', "#!/bin/sh\necho 'this user has no sudo' >&2\nexit 1\n");
 
 # Optimization would only make the test slower.
-put('bin/gcc', qq{#!/bin/sh\nexec /usr/bin/gcc "\$@" -O0 -g0 -U_FORTIFY_SOURCE\n});
-system('chown', '-R', "$uid:$gid", $home) == 0 or die 'could not give the tree away';
+my $compiler = as_user('pg_config --cc');
+put("bin/$compiler", qq{#!/bin/sh\nexec $conda/bin/$compiler "\$@" -O0 -g0 -U_FORTIFY_SOURCE\n});
 
 subtest 'a prefix of its own, beside a PostgreSQL that the user cannot write' => sub {
 	my ($install) = grep { /prefix=/ } @blocks;
 
-	as_user($install =~ s{/opt/qlog}{$home/extras}gr =~ s/^make/make CC=gcc/gmr);
+	as_user($install =~ s{/opt/qlog}{$home/extras}gr);
 	ok(!-e "$conda/lib/qlog.so", "PostgreSQL's own directories get nothing");
 	try_server($settings =~ s{/opt/qlog}{$home/extras}gr, "$home/extras");
 };
