@@ -31,6 +31,7 @@ CREATE TABLE calls AS SELECT * FROM (VALUES
 	('pop', 'queue_pop_json', 'SELECT queue_pop_json(''every'', partition => ''empty'')'),
 	('pop', 'queue_peek', 'SELECT queue_peek(''every'')'),
 	('pop', 'queue_peek_message', format('SELECT queue_peek_message(''every'', %L)', :'message_id')),
+	('any', 'queue_message_leases', format('SELECT queue_message_leases(''every'', %L)', :'message_id')),
 	('pop', 'queue_export', 'SELECT queue_export(''every'', dead_letters => true)'),
 	('both', 'queue_restore', 'SELECT queue_restore(''every'', json_populate_record(NULL::qlog_export_row, ''{"payload": 1}''), NULL)'),
 	('both', 'queue_import', 'SELECT queue_import(''every'', json_populate_record(NULL::qlog_export_row, ''{"payload": 1}''), NULL)'),

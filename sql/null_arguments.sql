@@ -9,6 +9,7 @@ SELECT outcome(statement) FROM unnest(ARRAY[
 	$$SELECT queue_fail(NULL)$$, $$SELECT queue_reject(NULL)$$, $$SELECT queue_renew(NULL)$$, $$SELECT queue_transaction(NULL)$$,
 	$$SELECT queue_push_batch_bytea(NULL, '{}')$$, $$SELECT queue_push_batch_json(NULL, '[]')$$, $$SELECT queue_push_batch_json('null', NULL)$$,
 	$$SELECT queue_peek_message(NULL, gen_random_uuid())$$, $$SELECT queue_peek_message('null', NULL)$$,
+	$$SELECT queue_message_leases(NULL, gen_random_uuid())$$,
 	$$SELECT queue_cancel(NULL, gen_random_uuid())$$, $$SELECT queue_cancel('null', NULL)$$, $$SELECT queue_cancel_delayed(NULL)$$,
 	$$SELECT queue_delete(NULL, '{}')$$, $$SELECT queue_delete('null', NULL)$$, $$SELECT queue_reschedule(NULL, '{}', now())$$,
 	$$SELECT queue_reschedule('null', NULL, now())$$, $$SELECT queue_reschedule('null', '{}', NULL)$$,

@@ -618,6 +618,14 @@ COMMENT ON FUNCTION queue_peek_message(text, uuid) IS
 Returns no row if there is none.
 Errors: 42704, 42501 (no privilege pop), 22004, XX001.';
 
+CREATE FUNCTION queue_message_leases(queue text, message_id uuid)
+RETURNS TABLE (consumer_group text, lease_id bigint)
+AS 'MODULE_PATHNAME', 'queue_message_leases' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1;
+COMMENT ON FUNCTION queue_message_leases(text, uuid) IS
+'Returns the leases that hold a message now, with their consumer groups.
+Returns no row if the message is not leased, or if message_id is NULL.
+Errors: 42704, 42501 (no SELECT on qlog_messages), 22004, XX001.';
+
 CREATE FUNCTION queue_delete(queue text, message_ids uuid[]) RETURNS SETOF uuid
 AS 'MODULE_PATHNAME', 'queue_delete' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10;
 COMMENT ON FUNCTION queue_delete(text, uuid[]) IS

@@ -109,6 +109,7 @@ my @cases = (
 	[q{select queue_peek('q', '', 500)}],
 	[ q{select queue_peek('q', '', from_time => '?')}, before => q{select queue_push('q', '1'); select now() - interval '1 ms'} ],
 	[ q{select queue_peek_message('q', '?')}, before => $indexed ],
+	[ q{select queue_message_leases('q', '?')}, before => $indexed ],
 	[ q{select queue_restore('q', json_populate_record(null::qlog_export_row, '{"payload": 1, "message_id": "?"}'), null)}, before => $indexed ],
 	[ q{select payload from qlog_messages where queue = 'q' and message_id = '?'}, before => $indexed ],
 	[q{select payload from qlog_messages where queue = 'q' limit 10}],
