@@ -289,8 +289,10 @@ overdue_partition(QcOverdue *walk)
 
 	for (bool more = true; more;)
 	{
-		more = qc_overdue_step(m.st, group(), walk);
-		found = walk->oldest.partition != NULL ? walk->oldest.partition->id : found;
+		QcCandidates step;
+
+		more = qc_overdue_step(m.st, group(), walk, &step);
+		found = step.n > 0 ? step.views[step.n - 1].partition->id : found;
 	}
 	return found;
 }

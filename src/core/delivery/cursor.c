@@ -148,6 +148,7 @@ qc_cursor_done(QcState *st, QcCursor *cursor, uint64_t first, uint32_t count)
 		if (cursor->fetch < partition->stable && group->nready > 0)
 			qc_cursor_add_ready(st, cursor, -1);
 		cursor->fetch = qc_skip_aborted(st, partition, cursor->fetch + 1);
+		flight->passed_over = 1;
 		qc_flight_wait(st, cursor, flight, 0);
 		qc_flight_due(st, flight);
 	}

@@ -15,37 +15,46 @@
 #include "core/state/concurrency.h"
 #include "core/state/walk.h"
 
-/* Keep the message in walk->oldest if it is the oldest so far. */
+#define RETRY_STEPS 32			/* of the search for a due message that was passed over */
+
+_Static_assert(2 * QC_VIEW_PARTITIONS + QC_WALK_SLICE <= QC_VIEW_CANDIDATES, "each partition of a step may have a candidate");
+
+/* Add the partition's first message that the group has not finished to the candidates. */
 static void
-overdue_note_message(QcState *st, QcOverdue *walk, QcView message)
+overdue_note_first_unfinished(QcState *st, const QcGroup *group, QcCandidates *found, QcPartition *partition)
 {
-	if (walk->oldest.partition == NULL || qc_view_is_older(st, &message, &walk->oldest))
-		walk->oldest = message;
+	found->n += qc_view_first_unfinished(st, group, partition, &found->views[found->n]);
 }
 
 /*
- * Find the partition's first message that the group has not finished, and keep it in walk->oldest
- * if it is the oldest so far.
+ * Return the cursor's first due flight that was passed over, or its first one that was not, or NULL. A reschedule or
+ * a lock makes flights of the messages before it. These have not been delivered, so they wait since their push.
  */
-static void
-overdue_note_first_unfinished(QcState *st, const QcGroup *group, QcOverdue *walk, QcPartition *partition)
+static const QcFlight *
+overdue_first_due(QcState *st, const QcCursor *cursor, bool passed_over)
 {
-	QcView		first;
+	const QcFlight *flight = QC_AT(st, QcFlight, cursor->retry.head);
 
-	if (qc_view_first_unfinished(st, group, partition, &first))
-		overdue_note_message(st, walk, first);
+	if (!cursor->untried)
+		return passed_over ? NULL : flight;
+	for (int n = 0; flight != NULL && n < RETRY_STEPS; n++, flight = QC_AT(st, QcFlight, flight->of_lease.next))
+	{
+		if (flight->passed_over == passed_over)
+			return flight;
+	}
+	return NULL;
 }
 
 /*
  * Add the messages that are due in one cursor to the results of the walk. The first message that
- * was never delivered is a candidate for walk->oldest, and the first retry is a candidate for
- * walk->due.
+ * was never delivered becomes a candidate, and the first retry counts for walk->due.
  */
 static void
-overdue_note_cursor(QcState *st, QcOverdue *walk, const QcCursor *cursor)
+overdue_note_cursor(QcState *st, QcOverdue *walk, QcCandidates *found, const QcCursor *cursor)
 {
 	QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
-	const QcFlight *retry = QC_AT(st, QcFlight, cursor->retry.head);
+	const QcFlight *passed;
+	const QcFlight *retry;
 	uint64_t	due_retries;
 	uint64_t	fresh;
 	int64_t		due;
@@ -63,8 +72,12 @@ overdue_note_cursor(QcState *st, QcOverdue *walk, const QcCursor *cursor)
 	fresh = cursor->nready - due_retries;
 
 	/* `fetch` is the first position never delivered. Messages before `stable` are visible. */
-	if (cursor->fetch < partition->stable)
-		overdue_note_message(st, walk, (QcView) {partition, cursor->fetch, cursor->hint});
+	passed = overdue_first_due(st, cursor, true);
+	if (passed != NULL)
+		found->views[found->n++] = (QcView) {partition, passed->position, passed->hint};
+	else if (cursor->fetch < partition->stable)
+		found->views[found->n++] = (QcView) {partition, cursor->fetch, cursor->hint};
+	retry = overdue_first_due(st, cursor, false);
 	if (retry == NULL)
 		return;
 
@@ -78,7 +91,7 @@ overdue_note_cursor(QcState *st, QcOverdue *walk, const QcCursor *cursor)
 	 * After a batch has failed, its messages are retried in smaller pieces (`alone`). Count these
 	 * retries if fresh messages wait behind them.
 	 */
-	if (retry->alone && fresh > 0)
+	if (retry->alone && fresh > 0 && cursor->retry.head == QC_REF(st, retry))
 	{
 		walk->split += due_retries;
 		walk->behind_split += fresh;
@@ -90,7 +103,7 @@ overdue_note_cursor(QcState *st, QcOverdue *walk, const QcCursor *cursor)
  * the time under the lock, only the first QC_VIEW_PARTITIONS of each of two lists are looked at.
  */
 static void
-overdue_note_next_turns(QcState *st, const QcGroup *group, QcOverdue *walk)
+overdue_note_next_turns(QcState *st, const QcGroup *group, QcOverdue *walk, QcCandidates *found)
 {
 	const QcCursor *cursor = QC_AT(st, QcCursor, group->ready.head);
 	QcPartition *partition = group->unscanned == 0 ? NULL : QC_AT(st, QcPartition, group->scan);
@@ -98,7 +111,7 @@ overdue_note_next_turns(QcState *st, const QcGroup *group, QcOverdue *walk)
 	/* The ready cursors, in the order in which pops take them. */
 	for (int n = 0; cursor != NULL && n < QC_VIEW_PARTITIONS; n++)
 	{
-		overdue_note_cursor(st, walk, cursor);
+		overdue_note_cursor(st, walk, found, cursor);
 		cursor = QC_AT(st, QcCursor, cursor->ready.next);
 	}
 
@@ -106,9 +119,12 @@ overdue_note_next_turns(QcState *st, const QcGroup *group, QcOverdue *walk)
 	for (int n = 0; partition != NULL && n < QC_VIEW_PARTITIONS; n++)
 	{
 		if (partition->side == QC_SIDE_NONE && qc_group_lacks(st, partition, group))
-			overdue_note_first_unfinished(st, group, walk, partition);
+			overdue_note_first_unfinished(st, group, found, partition);
 		partition = QC_AT(st, QcPartition, partition->of_queue.next);
 	}
+
+	/* The walk does not see the partitions that sleep. */
+	walk->is_partial = cursor != NULL || partition != NULL || group->backlogs.head != 0 || group->scan_asleep != 0;
 }
 
 /*
@@ -117,14 +133,15 @@ overdue_note_next_turns(QcState *st, const QcGroup *group, QcOverdue *walk)
  * between steps.
  */
 bool
-qc_overdue_step(QcState *st, const QcGroup *group, QcOverdue *walk)
+qc_overdue_step(QcState *st, const QcGroup *group, QcOverdue *walk, QcCandidates *found)
 {
 	qc_assert_locked(st);
-	walk->oldest.partition = NULL;
+	found->n = 0;
 
 	/* The first step also covers the partitions that pops will serve next. */
 	if (walk->next == 0)
-		overdue_note_next_turns(st, group, walk);
+		overdue_note_next_turns(st, group, walk, found);
+	found->is_partial = walk->is_partial;
 
 	/*
 	 * If all due messages are in ready cursors, none is blocked behind a flight, and the search is
@@ -145,9 +162,9 @@ qc_overdue_step(QcState *st, const QcGroup *group, QcOverdue *walk)
 		if (cursor == NULL)
 			return false;
 		if (walk->any_message)
-			overdue_note_first_unfinished(st, group, walk, partition);
+			overdue_note_first_unfinished(st, group, found, partition);
 		else if (!cursor->is_ready)
-			overdue_note_cursor(st, walk, cursor);
+			overdue_note_cursor(st, walk, found, cursor);
 		walk->next = partition->id + 1;
 	}
 	return true;

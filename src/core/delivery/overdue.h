@@ -29,15 +29,13 @@ typedef struct QcOverdue
 	uint64_t	behind_split;	/* ... and the fresh messages there */
 	bool		awaits_token;	/* some message waits only for partition_rate_limit */
 	bool		awaits_place;	/* some message waits for partition_concurrency */
-
-	/*
-	 * The oldest message of the last step, whose time only its record knows. Its partition is NULL
-	 * if there is none.
-	 */
-	QcView		oldest;
+	bool		is_partial;		/* more partitions can deliver than the walk has seen */
 } QcOverdue;
 
-/* Take the next step of a walk that began zeroed. Returns false after the last one. */
-extern bool qc_overdue_step(QcState *st, const QcGroup *group, QcOverdue *walk);
+/*
+ * Take the next step of a walk that began zeroed. *found receives the messages of this step that wait since their
+ * push, whose time only their records know. Returns false after the last step.
+ */
+extern bool qc_overdue_step(QcState *st, const QcGroup *group, QcOverdue *walk, QcCandidates *found);
 
 #endif							/* QC_DELIVERY_OVERDUE_H */

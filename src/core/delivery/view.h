@@ -12,6 +12,7 @@
 
 #define QC_VIEW_PARTITIONS	64	/* looked at for a message that no list leads to */
 #define QC_VIEW_SLOTS			1024	/* looked at for the lease or retry that blocks */
+#define QC_VIEW_CANDIDATES	256 /* for the oldest message, of one hold */
 
 /* A message that a group has not finished. */
 typedef struct QcView
@@ -20,6 +21,14 @@ typedef struct QcView
 	uint64_t	position;
 	QcRef		hint;			/* where the search for its record begins */
 } QcView;
+
+/* Messages of which one is the oldest. Their order may be known only to the log files. */
+typedef struct QcCandidates
+{
+	uint32_t	n;
+	bool		is_partial;		/* the search has left out partitions */
+	QcView		views[QC_VIEW_CANDIDATES];
+} QcCandidates;
 
 /* Messages that are due and have not been delivered. */
 typedef struct QcBacklog
@@ -89,8 +98,11 @@ extern void qc_view_block_on(QcState *st, const QcCursor *cursor, QcBlock *block
  */
 extern bool qc_view_first_unfinished(QcState *st, const QcGroup *group, QcPartition *partition, QcView *first);
 
-/* Was a's record written before b's? A record that has left the memory index counts as older. */
-extern bool qc_view_is_older(QcState *st, const QcView *a, const QcView *b);
+/*
+ * Move *view to the next message of its partition that the group has not finished, or with `undelivered`
+ * to the next that it has never been given. Returns false if there is none.
+ */
+extern bool qc_view_advance(QcState *st, const QcGroup *group, bool undelivered, QcView *view);
 
 /*
  * Find the message that the group's next pop takes first. Returns false if the bounded search
@@ -99,15 +111,15 @@ extern bool qc_view_is_older(QcState *st, const QcView *a, const QcView *b);
 extern bool qc_view_next(QcState *st, const QcGroup *group, QcView *next);
 
 /*
- * Find up to three candidates for the group's oldest unfinished message, and return their number.
- * With at most QC_VIEW_PARTITIONS partitions the result is exact.
+ * Find the candidates for the group's oldest unfinished message. With at most QC_VIEW_PARTITIONS
+ * partitions, they are the first such message of each.
  *
- * With more, the candidates are the next message to pop and the first message in the partition of
- * the oldest lease. If neither exists, or if messages await a retry, the oldest of the first
- * QC_VIEW_PARTITIONS partitions is added. So 0 may also mean that all messages lie in later
- * partitions.
+ * With more, the search is partial. The candidates are then the first messages in the partitions
+ * of the next pop and of the oldest lease. If neither exists, or if messages await a retry, the
+ * oldest of the first QC_VIEW_PARTITIONS partitions is added. So no candidate may also mean that all
+ * messages lie in later partitions.
  */
-extern uint32_t qc_view_oldest(QcState *st, const QcGroup *group, QcView oldest[3]);
+extern void qc_view_oldest(QcState *st, const QcGroup *group, QcCandidates *found);
 
 /*
  * Return the unsettled entry that holds up later pushes to the partition, or NULL if there is

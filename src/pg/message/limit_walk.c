@@ -198,6 +198,7 @@ qlog_visit_queue_limits(Oid database, QlogLimitVisitor visit, void *context)
 	uint64	   *ids = qlog_list_queues(database, InvalidOid, &n);
 	QueueUse	use;
 
+	qlog_ages_begin(n);
 	for (uint32 i = 0; i < n; i++)
 	{
 		CHECK_FOR_INTERRUPTS();

@@ -61,19 +61,15 @@ stat_reached_limit(const QcGroup *group)
 	return group->allowance.for_partitions ? "partition_rate_limit" : "rate_limit";
 }
 
-/*
- * Copy a group's counters and the candidates for its oldest message. The caller holds the state
- * lock.
- */
+/* Copy a group's counters. The caller holds the state lock. */
 static void
 stat_copy_group(const QcGroup *group, QlogStatGroup *row)
 {
-	QcView		oldest[3];
-
 	qc_assert_locked(qlog_state);
 	row->name_len = group->name_len;
 	memcpy(row->name, qc_name_at(qlog_state, group->name), group->name_len);
 	row->id = group->id;
+	row->queue = QC_AT(qlog_state, QcQueue, group->queue)->id;
 	row->lag = qc_group_lag(group);
 	row->backlog = (QcBacklog) {0};
 	qc_view_group(qlog_state, group, &row->backlog);
@@ -86,25 +82,6 @@ stat_copy_group(const QcGroup *group, QlogStatGroup *row)
 	stat_copy_consumers(group, row);
 	row->held_up = row->backlog.blocked > 0 || group->nwaiting > 0 || group->lacks != 0 ||
 		QC_AT(qlog_state, QcQueue, group->queue)->nappending > 0;
-	row->noldest = qc_view_oldest(qlog_state, group, oldest);
-	for (uint32 i = 0; i < row->noldest; i++)
-		qlog_locate(oldest[i].partition, oldest[i].position, 0, &oldest[i].hint,
-					&row->oldest[i]);
-}
-
-int64
-qlog_stat_oldest(const QlogStatGroup *row)
-{
-	int64		oldest = PG_INT64_MAX;
-
-	for (uint32 i = 0; i < row->noldest; i++)
-	{
-		int64		pushed_at;
-
-		if (qlog_fetch_time(&row->oldest[i], &pushed_at))
-			oldest = Min(oldest, qlog_told(pushed_at));
-	}
-	return oldest;
 }
 
 /*
@@ -117,6 +94,82 @@ stat_find_group(uint64 id, const QlogStatGroup *row)
 	const QcQueue *queue = qc_queue_by_id(qlog_state, id);
 
 	return queue == NULL || queue->state == QC_QUEUE_DEAD ? NULL : qc_group_by_id(qlog_state, queue, row->id);
+}
+
+/*
+ * The few candidates of a partial search have been chosen for different reasons, so each is dated by itself.
+ * The caller holds the state lock, which this releases.
+ */
+static int64
+stat_oldest_of_sample(const QcCandidates *found)
+{
+	QlogLocation locs[3];
+	int64		oldest = PG_INT64_MAX;
+
+	Assert(found->n <= lengthof(locs));
+	for (uint32 i = 0; i < found->n; i++)
+	{
+		QcView		view = found->views[i];
+
+		qlog_locate(view.partition, view.position, 0, &view.hint, &locs[i]);
+	}
+	qlog_unlock_state();
+	for (uint32 i = 0; i < found->n; i++)
+	{
+		int64		pushed_at;
+
+		if (qlog_fetch_time(&locs[i], &pushed_at))
+			oldest = Min(oldest, qlog_told(pushed_at));
+	}
+	return oldest;
+}
+
+int64
+qlog_stat_oldest(const QlogStatGroup *row)
+{
+	const QcGroup *group;
+	QcCandidates found;
+	QlogAges	ages;
+
+	if (row->lag == 0)
+		return PG_INT64_MAX;
+	qlog_lock_state_shared();
+	group = stat_find_group(row->queue, row);
+	ages.n = 0;
+	if (group != NULL)
+	{
+		qc_view_oldest(qlog_state, group, &found);
+		if (found.is_partial)
+			return stat_oldest_of_sample(&found);
+		qlog_ages_note(&ages, QLOG_AGE_UNFINISHED, group, &found);
+	}
+	qlog_unlock_state();
+	return qlog_ages_oldest(&ages);
+}
+
+int64
+qlog_stat_oldest_next(uint64 id)
+{
+	const QcQueue *queue;
+	const QcGroup *first;
+	QcCandidates found;
+	QlogAges	ages;
+
+	found.n = ages.n = 0;
+	found.is_partial = false;
+	qlog_lock_state_shared();
+	queue = qc_queue_by_id(qlog_state, id);
+	first = queue == NULL || queue->state == QC_QUEUE_DEAD ? NULL : QC_AT(qlog_state, QcGroup, queue->groups);
+	for (const QcGroup *group = first; group != NULL && found.n < QC_GROUPS_MAX;
+		 group = QC_AT(qlog_state, QcGroup, group->next))
+	{
+		if (group->state == QC_GROUP_LIVE)
+			found.n += qc_view_next(qlog_state, group, &found.views[found.n]);
+	}
+	if (first != NULL)
+		qlog_ages_note(&ages, QLOG_AGE_NEXT, first, &found);
+	qlog_unlock_state();
+	return qlog_ages_oldest(&ages);
 }
 
 /*
@@ -140,24 +193,22 @@ qlog_stat_overdue(uint64 id, const QlogStatGroup *row, bool any_message)
 	for (bool more = row->lag > 0; more;)
 	{
 		const QcGroup *group;
-		QlogLocation loc;
+		QcCandidates found;
+		QlogAges	ages;
 		int64		pushed_at;
 
 		CHECK_FOR_INTERRUPTS();
-		walk.oldest.partition = NULL;
+		ages.n = 0;
 		qlog_lock_state_shared();
 		group = stat_find_group(id, row);
-		more = group != NULL && qc_overdue_step(qlog_state, group, &walk);
-		if (walk.oldest.partition != NULL)
-			qlog_locate(walk.oldest.partition, walk.oldest.position, 0, &walk.oldest.hint, &loc);
+		more = group != NULL && qc_overdue_step(qlog_state, group, &walk, &found);
+		if (group != NULL)
+			qlog_ages_note(&ages, any_message ? QLOG_AGE_UNFINISHED : QLOG_AGE_UNDELIVERED, group, &found);
 		qlog_unlock_state();
 
-		/*
-		 * The push time of the slice's oldest message must be read from the log, without the lock.
-		 * qlog_told corrects it for later steps of the clock.
-		 */
-		if (walk.oldest.partition != NULL && qlog_fetch_time(&loc, &pushed_at))
-			since = Min(since, qlog_told(pushed_at));
+		/* The push time of the slice's oldest message must be read from the log, without the lock. */
+		pushed_at = qlog_ages_oldest(&ages);
+		since = Min(since, pushed_at);
 	}
 
 	/*
@@ -305,6 +356,7 @@ stat_note_next_message(const QcQueue *queue, QlogStatQueue *row)
 	QcView		next;
 
 	qc_assert_locked(qlog_state);
+	row->has_default_group = group != NULL;
 	row->has_next = group != NULL && qc_view_next(qlog_state, group, &next);
 	if (row->has_next)
 		qlog_locate(next.partition, next.position, 0, &next.hint, &row->next);

@@ -9,7 +9,7 @@
 #ifndef QLOG_MESSAGE_STAT_COPY_H
 #define QLOG_MESSAGE_STAT_COPY_H
 
-#include "pg/message/fetch.h"
+#include "pg/message/ages.h"
 #include "pg/shared/consumers.h"
 
 #include "core/delivery/view.h"
@@ -29,6 +29,7 @@ typedef struct QlogStatName
 typedef struct QlogStatGroup
 {
 	uint64		id;
+	uint64		queue;
 	uint16		name_len;
 	char		name[QLOG_NAME_MAX];
 	uint64		lag;
@@ -48,8 +49,6 @@ typedef struct QlogStatGroup
 	uint64		full;
 	const char *at_limit;		/* the option that keeps all messages from it, or NULL */
 	bool		held_up;		/* some partition may be blocked for it */
-	uint32		noldest;
-	QlogLocation oldest[3];		/* one of these is its oldest message */
 } QlogStatGroup;
 
 /* The messages that wait for a consumer of a group (core/delivery/overdue.h). */
@@ -90,8 +89,9 @@ typedef struct QlogStatQueue
 	uint64		waiting;
 	uint64		nwaiters;		/* processes that wait for messages */
 	uint64		wakeups;
+	bool		has_default_group;
 	bool		has_next;
-	QlogLocation next;			/* the message that the next pop takes first */
+	QlogLocation next;			/* the message that the default group's next pop takes first */
 	uint64		bytes;			/* written into its log */
 	uint64		live_bytes;		/* of messages that are not done */
 } QlogStatQueue;
@@ -125,8 +125,14 @@ typedef struct QlogStatLeaseWalk
 /* Find a queue and copy its name, or return NULL if it is gone. The caller holds the state lock. */
 extern const QcQueue *qlog_stat_copy_name(uint64 id, QlogStatName *name);
 
-/* Read when the group's oldest unfinished message was pushed, or return PG_INT64_MAX. No lock is held. */
+/*
+ * Find out when the group's oldest unfinished message was pushed, or return PG_INT64_MAX. Like the next two functions,
+ * it takes the state lock in shared mode, and uses the allowance of qlog_ages_begin.
+ */
 extern int64 qlog_stat_oldest(const QlogStatGroup *row);
+
+/* The same for the oldest of the messages that the next pops of the queue's groups take first. */
+extern int64 qlog_stat_oldest_next(uint64 id);
 
 /*
  * Find out since when a message has waited for a group of the queue `id`. With any_message, find the push of the

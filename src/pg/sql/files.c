@@ -259,9 +259,18 @@ files_put_row(ReturnSetInfo *result, const ListedLog *listed, uint64 file, const
 }
 
 /*
- * Emit the files of one log. A file's time span ends where that of the next file begins; the span
- * of the active file ends with the last push.
+ * Return the end of a file's time span, or 0. That is where the span of the next file begins. If no record
+ * follows, it is the last push, unless the file itself begins with a later entry.
  */
+static int64
+files_span_end(const ListedLog *listed, uint64 file, const FileRow *row, const FileRow *next)
+{
+	if (file > listed->active || (file < listed->active && next->oldest != 0))
+		return next->oldest;
+	return listed->last_push == 0 ? 0 : Max(listed->last_push, row->oldest);
+}
+
+/* Emit the files of one log. */
 static void
 files_put_log(ReturnSetInfo *result, QcLiveness *liveness, const ListedLog *listed)
 {
@@ -281,8 +290,7 @@ files_put_log(ReturnSetInfo *result, QcLiveness *liveness, const ListedLog *list
 		if (row.found)
 			files_scan_liveness(liveness, listed, files[i], &row);
 		if (row.found)
-			files_put_row(result, listed, files[i], &row,
-						  files[i] == listed->active ? listed->last_push : next.oldest);
+			files_put_row(result, listed, files[i], &row, files_span_end(listed, files[i], &row, &next));
 		row = next;
 	}
 	if (files != NULL)

@@ -48,6 +48,7 @@ stat_for_each_queue(FunctionCallInfo fcinfo, QueueForm form)
 	uint64	   *ids = qlog_list_queues(MyDatabaseId, InvalidOid, &nids);
 	uint32		step = qlog_state->sleep.count > 0 ? 1 : QC_WALK_SLICE;
 
+	qlog_ages_begin(nids);
 	for (uint32 at = 0; at < nids; at += step)
 	{
 		uint32		n;
@@ -78,6 +79,14 @@ stat_age_of_next(const QlogStatQueue *row, Datum *value, bool *null)
 	int64		now = qlog_now();
 	int64		pushed_at = row->queue.last_push;
 
+	/* The exporters promise the default group, so the named ones count only without it. */
+	if (!row->has_default_group && row->backlog.ready + row->backlog.blocked > 0)
+	{
+		pushed_at = qlog_stat_oldest_next(row->queue.id);
+		*null = pushed_at == PG_INT64_MAX;
+		*value = *null ? (Datum) 0 : qlog_age_datum(pushed_at, now);
+		return;
+	}
 	*null = !row->has_next;
 	if (*null)
 		return;

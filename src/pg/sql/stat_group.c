@@ -92,6 +92,7 @@ stat_list_groups(FunctionCallInfo fcinfo, StatPutGroup put)
 	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	ids = qlog_list_queues(MyDatabaseId, InvalidOid, &nids);
+	qlog_ages_begin(nids);
 	for (uint32 i = 0; i < nids; i++)
 	{
 		uint32		n;

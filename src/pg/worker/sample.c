@@ -12,7 +12,7 @@
 
 #include "pg/base/settings.h"
 #include "pg/base/times.h"
-#include "pg/message/fetch.h"
+#include "pg/message/stat_copy.h"
 #include "pg/files/disk.h"
 #include "pg/files/history_file.h"
 #include "pg/shared/latency.h"
@@ -152,51 +152,28 @@ sample_rank(QlogSample *sample, QlogQueueSample row)
 	sample->queues[at] = row;
 }
 
-/* Return the live group with the largest lag, or NULL. The caller holds the state lock. */
-static const QcGroup *
-sample_slowest_group(const QcQueue *queue)
-{
-	const QcGroup *slowest = NULL;
-
-	qc_assert_locked(qlog_state);
-	for (const QcGroup *group = QC_AT(qlog_state, QcGroup, queue->groups); group != NULL;
-		 group = QC_AT(qlog_state, QcGroup, group->next))
-	{
-		if (group->state == QC_GROUP_LIVE && (slowest == NULL || qc_group_lag(group) > qc_group_lag(slowest)))
-			slowest = group;
-	}
-	return slowest;
-}
-
-/* Add the bytes and the age of the backlog. The age is read from the log, without the lock. */
+/* Add the bytes of the backlog, and the age of the oldest message that any group has not finished. */
 static void
 sample_backlog(QlogQueueSample *row, int64 now)
 {
 	const QcQueue *queue;
-	QcView		oldest[3];
-	QlogLocation locs[3];
-	uint32		n = 0;
-	int64		pushed_at;
+	bool		serves;
+	QlogStatName name;
+	QlogStatGroup groups[QC_GROUPS_MAX];
 
 	qlog_rouse_for_view(row->id);
 	qlog_lock_state_shared();
 	queue = qc_queue_by_id(qlog_state, row->id);
-	if (queue != NULL && queue->state == QC_QUEUE_LIVE && !queue->damaged)
-	{
-		const QcGroup *group = sample_slowest_group(queue);
-
+	serves = queue != NULL && queue->state == QC_QUEUE_LIVE && !queue->damaged;
+	if (serves)
 		row->live_bytes = qc_volume_queue(qlog_state, queue);
-		n = group == NULL ? 0 : qc_view_oldest(qlog_state, group, oldest);
-	}
-	for (uint32 i = 0; i < n; i++)
-		qlog_locate(oldest[i].partition, oldest[i].position, 0, &oldest[i].hint, &locs[i]);
 	qlog_unlock_state();
-	for (uint32 i = 0; i < n; i++)
+	for (uint32 i = serves ? qlog_stat_copy_groups(row->id, &name, groups) : 0; i-- > 0;)
 	{
-		if (!qlog_fetch_time(&locs[i], &pushed_at))
-			continue;
-		pushed_at = qlog_told(pushed_at);
-		row->oldest_age = Max(row->oldest_age, Max(now - pushed_at, 0));
+		int64		pushed_at = qlog_stat_oldest(&groups[i]);
+
+		if (pushed_at != PG_INT64_MAX)
+			row->oldest_age = Max(row->oldest_age, Max(now - pushed_at, 0));
 	}
 }
 
@@ -219,6 +196,7 @@ sample_publish(const Reading *now)
 	qlog_disk_figures(&sample.disk_free, &reserve, &refused);
 	for (Size i = 0; i < now->nqueues; i++)
 		sample_rank(&sample, sample_difference(&now->queues[i]));
+	qlog_ages_begin(qlog_sample_nqueues(&sample));
 	for (uint32 i = 0; i < qlog_sample_nqueues(&sample); i++)
 		sample_backlog(&sample.queues[i], sample.at);
 	qlog_history_file_store(&sample);

@@ -98,9 +98,9 @@ count_ready(const Model *model, int g, int partition, uint64_t *first)
 static void
 compare_glances(Compare *c, const QcGroup *group, int g)
 {
-	QcView		oldest[3];
+	QcCandidates oldest;
 	uint64_t	first[MODEL_PARTITIONS];
-	uint64_t	lowest = UINT64_MAX;
+	uint32_t	with_messages = 0;
 
 	/* By time, what has not been looked at counts from the oldest message on. */
 	if (qc_group_scanning(group) && group->start == QC_START_TIME)
@@ -113,16 +113,17 @@ compare_glances(Compare *c, const QcGroup *group, int g)
 		qc_view_partition(c->st, group, p, &backlog);
 		(void) expect(c, "messages of a partition that are due", backlog.ready + backlog.blocked,
 					  count_ready(c->model, g, k, &first[k]));
-		if (first[k] < lowest)
-			lowest = first[k];
+		with_messages += first[k] != UINT64_MAX;
 	}
-	if (!expect(c, "an oldest message", qc_view_oldest(c->st, group, oldest),
-				lowest != UINT64_MAX) || lowest == UINT64_MAX)
-		return;
-	for (int k = 0; k < MODEL_PARTITIONS; k++)
+	qc_view_oldest(c->st, group, &oldest);
+	(void) expect(c, "candidates for the oldest message", oldest.n, with_messages);
+	for (uint32_t n = 0; n < oldest.n; n++)
 	{
-		if (oldest[0].partition->id == group_partition_id(k))
-			(void) expect(c, "the oldest message", oldest[0].position, first[k]);
+		for (int k = 0; k < MODEL_PARTITIONS; k++)
+		{
+			if (oldest.views[n].partition->id == group_partition_id(k))
+				(void) expect(c, "the oldest message of a partition", oldest.views[n].position, first[k]);
+		}
 	}
 }
 

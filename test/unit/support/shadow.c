@@ -151,15 +151,16 @@ shadow_check_partition(const QcPartition *partition)
 	for (QcGroup *group = QC_AT(shadow, QcGroup, queue->groups); group != NULL; group = QC_AT(shadow, QcGroup, group->next))
 	{
 		QcBacklog	backlog = {0};
-		QcView		oldest[3];
+		QcCandidates oldest;
 
 		if (group->state != QC_GROUP_LIVE)
 			continue;
 		qc_view_partition(shadow, group, partition, &backlog);
 		good &= CHECK(backlog.ready <= partition->next && backlog.blocked <= partition->next);
 		good &= CHECK(qc_view_block(shadow, group, partition, 0, 0).messages <= partition->next);
-		for (uint32_t n = qc_view_oldest(shadow, group, oldest); n-- > 0;)
-			good &= CHECK(oldest[n].position < oldest[n].partition->next);
+		qc_view_oldest(shadow, group, &oldest);
+		for (uint32_t n = 0; n < oldest.n; n++)
+			good &= CHECK(oldest.views[n].position < oldest.views[n].partition->next);
 	}
 	return good;
 }
