@@ -66,7 +66,7 @@ qlog_ticks_drop_queue(QlogName queue)
 	Oid			oid = qlog_extension_relation("qlog_ticks");
 	Relation	table;
 
-	/* The extension has the table from version 1.3 on. A drop does not wait for one who has locked it. */
+	/* The table came with version 1.3. A drop does not wait for a session that has locked it. */
 	if (!OidIsValid(oid) || !ConditionalLockRelationOid(oid, RowExclusiveLock))
 		return;
 	table = try_table_open(oid, NoLock);

@@ -56,7 +56,7 @@ chains_double(QlogChains *chains)
 void
 qlog_chains_add(QlogChains *chains, uint32 number, uint32 hash)
 {
-	/* Forget the elements that were rolled back. The last element is always the head of its bucket. */
+	/* Forget what was rolled back. The last element is always the head of its bucket. */
 	while (chains->count > number)
 	{
 		const ChainLink *last = &chains->links[--chains->count];
