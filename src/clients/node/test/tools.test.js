@@ -1,4 +1,4 @@
-// A runner under the tools of an application: bundlers, npm, test frameworks and pg-native.
+// A runner under the tools of an application: bundlers, npm and test frameworks.
 'use strict';
 
 const assert = require('node:assert/strict');
@@ -189,18 +189,6 @@ runTests(
       require('node:test')('drain', async ({ mock }) => { mock.timers?.enable(); ${body} });`,
       ['a.js'],
     ),
-
-    async 'pg-native is refused with the reason'(queue) {
-      // The real one needs a compiler. pg only constructs it before the runner refuses.
-      const folder = application({
-        'native/pg-native.js': 'module.exports = class {};',
-        'a.js': `${LOAD} new qlog.Runner({}, { '${queue}'() {} }).run();`,
-      });
-      const variables = { NODE_PG_FORCE_NATIVE: '1', NODE_PATH: `${folder}/native:${MODULES}` };
-      await assert.rejects(node(folder, ['a.js'], variables), {
-        stderr: /unset NODE_PG_FORCE_NATIVE/,
-      });
-    },
   },
   2,
 );

@@ -65,6 +65,8 @@ function addQuery(call, client, args) {
 
 /** What job.db.connect() returns. */
 class JobClient extends EventEmitter {
+  /** As in pg.Client. It shows a push that its bytes need no encoding. */
+  static Query = pg.Query;
   #call;
 
   /** @param {Owner} call */

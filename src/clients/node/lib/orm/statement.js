@@ -46,4 +46,4 @@ function numbered(pieces) {
   return pieces.reduce((text, piece, index) => `${text}$${index}${piece}`);
 }
 
-module.exports = { numbered, withTexts };
+module.exports = { asText, numbered, withTexts };

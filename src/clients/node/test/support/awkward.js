@@ -47,4 +47,16 @@ async function assertBatchesArrive(queue, transaction) {
   }
 }
 
-module.exports = { assertBatchesArrive };
+/** Like assertBatchesArrive(), for single pushes of bytes. `push` takes one payload. */
+async function assertBytesArrive(queue, push) {
+  const everyByte = Uint8Array.from({ length: 256 }, (_, index) => index);
+  const payloads = [Buffer.of(1, 0, 2), EMPTY, everyByte, Buffer.from('\\x00'), Buffer.of(0xfc)];
+  for (const payload of payloads) await push(payload);
+  const rows = await sql(
+    'SELECT payload::text, payload_bytes FROM qlog.queue_pop($1::text, 100, auto_ack => true)',
+    queue,
+  );
+  assert.deepEqual(rows, payloads.map(stored));
+}
+
+module.exports = { assertBatchesArrive, assertBytesArrive };
