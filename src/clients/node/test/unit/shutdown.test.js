@@ -22,12 +22,13 @@ const stopping = {
 };
 
 /** Runs for 200 seconds. A pop takes a quarter of a second, and its job cannot connect. */
-async function run({ shutdownEndsAt }) {
+async function run({ shutdownEndsAt, loginMs = 0 }) {
   const times = { pops: [], probes: [] };
   const servers = new Servers([{}], () => {}, stopping);
   servers.connections.add({ server: 0, session: {} });
   servers.open = async () => {
     times.probes.push(nowMs);
+    await clock.sleep(loginMs);
     if (nowMs < shutdownEndsAt) throw Object.assign(new Error('shutting down'), { code: '57P03' });
     return { close() {} };
   };
@@ -59,4 +60,9 @@ test('refusals of another server cost no pop, and at most a probe a second', asy
   const { pops, probes } = await run({ shutdownEndsAt: 0 });
   assert.equal(pops.length, 800);
   assert.ok(probes.length > 100 && probes.length <= 200, `there are ${probes.length} probes`);
+});
+
+test('logins that hang leave the time to the pops', async () => {
+  const { pops, probes } = await run({ shutdownEndsAt: 0, loginMs: 5000 });
+  assert.deepEqual([probes.length, pops.length], [2, 760]);
 });

@@ -11,7 +11,7 @@ from qlog_pg.run import popping
 class Popper(popping.Popper):
     """Runs for 200 seconds. A pop takes a quarter of a second, and its job cannot connect."""
 
-    def __init__(self, shutdown_ends_at: float) -> None:
+    def __init__(self, shutdown_ends_at: float, login_takes: float = 0) -> None:
         state = mock.MagicMock()
         state.backlog.is_stopping = state.servers.may_be_shutting_down = False
         state.stopped.wait = self.sleep
@@ -19,6 +19,7 @@ class Popper(popping.Popper):
         self._is_prepared = True
         self.now = 0.0
         self.shutdown_ends_at = shutdown_ends_at
+        self.login_takes = login_takes
         self.pops: list[float] = []
         self.probes: list[float] = []
 
@@ -32,6 +33,7 @@ class Popper(popping.Popper):
 
     def probe(self, _: object) -> bool:
         self.probes.append(self.now)
+        self.sleep(self.login_takes)
         return self.now < self.shutdown_ends_at
 
     def _pop_into_backlog(self, *_: object) -> Any:
@@ -60,3 +62,10 @@ def test_refusals_of_another_server_cost_no_pop_and_at_most_a_probe_a_second() -
     popper.run()
     assert len(popper.pops) == 800
     assert 100 < len(popper.probes) <= 200
+
+
+def test_logins_that_hang_leave_the_time_to_the_pops() -> None:
+    popper = Popper(shutdown_ends_at=0, login_takes=5)
+    popper.run()
+    assert len(popper.probes) == 2
+    assert len(popper.pops) == 760
