@@ -271,6 +271,25 @@ case 'a slow cancel does not hit the statement of an ensure block' => sub {
 	unlike($app->output, qr/killing the thread/, 'a job that ends by itself is not logged as killed');
 };
 
+case 'a blocking call of the driver, or a new pool, does not keep a job from its ensure block' => sub {
+	my %ways = (
+		blocking => q{db.raw_connection.sync_exec('SELECT pg_sleep(3600)')},
+		reconnects => q{ActiveRecord::Base.establish_connection(
+			ActiveRecord::Base.connection_db_config.configuration_hash.merge(application_name: 'tenant'))
+			db.execute('SELECT pg_sleep(3600)')});
+
+	foreach my $name (sort keys %ways)
+	{
+		my $id = job($name, "begin; $ways{$name}; ensure; db.transaction { note 'saved' }; end");
+
+		await_held(1);
+		$db->value("select queue_delete('active_job.default', '{$id}'::uuid[])");
+		$node->wait_until(sub { $app->output =~ /$id failed/ }, 'the job to end');
+		await_held(0);
+	}
+	ends_with('blocking reconnects saved saved', '');
+};
+
 case 'a third attempt joins a long job that has overtaken it, and mails go on' => sub {
 	my $push = q{select queue_push('thirds', '{"job_class": "Script", "arguments": ["%s", "%s"]}')};
 
