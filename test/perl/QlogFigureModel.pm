@@ -103,7 +103,7 @@ sub delivers
 	my ($queue, $group, $partition) = @_;
 	my @items = items_in($group, $partition);
 
-	return 0 if $queue->{paused} || !in_state('ready', @items);
+	return 0 if $queue->{paused} || $queue->{lockers}{$partition} || !in_state('ready', @items);
 	return in_state('leased', @items) < $MAX_LEASES if $partition eq '';
 	return !in_state('leased', @items) && $items[0]{state} eq 'ready';
 }
@@ -514,6 +514,22 @@ sub reschedule
 		@$item{qw(state due delivered)} = ('postponed', later($time, $HOUR), 1);
 		last;
 	}
+	return;
+}
+
+# Another transaction locks the first message of an ordered partition, and a pop meets the lock. Then `look` is called.
+sub lock_first
+{
+	my ($self, $queue, $group, $partition, $look) = @_;
+	my $locker = QlogWire->to($self->{node}, dbname => 'postgres');
+	my ($first) = items_in($group, $partition);
+
+	$self->call("begin; select from qlog_messages where message_id = '$first->{message}{id}' for update", $locker);
+	$queue->{lockers}{$partition} = $locker->pid;
+	$self->pop_some($queue, $group, $partition, 1);
+	$look->();
+	$self->call('rollback', $locker);
+	delete $queue->{lockers}{$partition};
 	return;
 }
 

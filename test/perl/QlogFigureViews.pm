@@ -253,7 +253,8 @@ $ROWS{qlog_leases} = sub {
 		my $holder = $reading->{standby} ? undef : $_->{holder};
 
 		+{ lease_id => $_->{id}, queue => $_->{queue}{name}, consumer_group => $_->{group}{name},
-			partition => $_->{items}[0]{message}{partition}, messages => count(@{ $_->{items} }), leased_at => at($_->{at}),
+			partition => one_of(map { $_->{message}{partition} } @{ $_->{items} }),
+			messages => count(@{ $_->{items} }), leased_at => at($_->{at}),
 			in_transaction => $_->{in_transaction} ? 't' : 'f', pid => $_->{in_transaction} ? $holder : undef,
 			role => $holder && scalar getpwuid($<), holder_application => $holder && 'figures', holder_pid => $holder,
 			$reading->{standby} ? () : (leased_until => lease_end($_), renewals => [ @$_{qw(least_renewals renewals)} ]) };
@@ -273,6 +274,7 @@ sub obstacle
 
 	return if $row{messages} == 0 || delivers($queue, $group, $partition);
 	return { %row, reason => 'pause' } if $queue->{paused};
+	return { %row, reason => "lock by pid $queue->{lockers}{$partition}" } if $queue->{lockers}{$partition};
 	return { %row, reason => 'limit' } if @leased >= $QlogFigureModel::MAX_LEASES;
 	if ($partition eq '')
 	{

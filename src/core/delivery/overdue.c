@@ -17,7 +17,7 @@
 
 #define RETRY_STEPS 32			/* of the search for a due message that was passed over */
 
-_Static_assert(2 * QC_VIEW_PARTITIONS + QC_WALK_SLICE <= QC_VIEW_CANDIDATES, "each partition of a step may have a candidate");
+_Static_assert(3 * QC_VIEW_PARTITIONS + QC_WALK_SLICE <= QC_VIEW_CANDIDATES, "each partition of a step may have a candidate");
 
 /* Add the partition's first message that the group has not finished to the candidates. */
 static void
@@ -128,6 +128,25 @@ overdue_note_next_turns(QcState *st, const QcGroup *group, QcOverdue *walk, QcCa
 }
 
 /*
+ * Add the partitions in which a lock has stopped the group's pops. Without a flight, such a cursor is in no
+ * list, so the way to it leads over the locks of all queues.
+ */
+static void
+overdue_note_stopped(QcState *st, const QcGroup *group, QcOverdue *walk, QcCandidates *found)
+{
+	const QcClaim *claim = qc_claim_from(st, 0, 0);
+
+	for (int n = 0; claim != NULL && n < QC_VIEW_PARTITIONS; n++, claim = qc_claim_from(st, claim->partition + 1, 0))
+	{
+		const QcPartition *partition = qc_resident_by_id(st, claim->partition);
+		const QcCursor *cursor = partition == NULL ? NULL : qc_cursor_of(st, partition, group);
+
+		if (cursor != NULL && cursor->stopped && cursor->nflights == 0 && !cursor->throttled)
+			overdue_note_cursor(st, walk, found, cursor);
+	}
+}
+
+/*
  * Take one step in the search for the group's message that has waited longest, and update the
  * results in *walk. Returns true if another step is needed. The caller may release the state lock
  * between steps.
@@ -141,6 +160,8 @@ qc_overdue_step(QcState *st, const QcGroup *group, QcOverdue *walk, QcCandidates
 	/* The first step also covers the partitions that pops will serve next. */
 	if (walk->next == 0)
 		overdue_note_next_turns(st, group, walk, found);
+	if (walk->next == 0 && group->nready != group->noffered)
+		overdue_note_stopped(st, group, walk, found);
 	found->is_partial = walk->is_partial;
 
 	/*

@@ -7,7 +7,8 @@
  * partition do.
  *
  * A walk sees every partition that is held up by a flight. Of the partitions that can deliver it sees the
- * first QC_VIEW_PARTITIONS, whose turn has been longest in coming. The shared state lock is enough.
+ * first QC_VIEW_PARTITIONS, whose turn has been longest in coming, and as many of those that have
+ * locks. The shared state lock is enough.
  */
 #ifndef QC_DELIVERY_OVERDUE_H
 #define QC_DELIVERY_OVERDUE_H

@@ -12,7 +12,7 @@
 
 #define QC_VIEW_PARTITIONS	64	/* looked at for a message that no list leads to */
 #define QC_VIEW_SLOTS			1024	/* looked at for the lease or retry that blocks */
-#define QC_VIEW_CANDIDATES	256 /* for the oldest message, of one hold */
+#define QC_VIEW_CANDIDATES	320 /* for the oldest message, of one hold */
 
 /* A message that a group has not finished. */
 typedef struct QcView

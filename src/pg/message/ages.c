@@ -11,7 +11,7 @@
  * monitoring notices, so it gets less.
  */
 #define AGE_READS			256
-#define AGE_READS_OF_MANY	16
+#define AGE_READS_OF_MANY	8
 #define AGE_MANY_QUEUES		256
 #define AGE_MANY_PARTITIONS 4096
 
@@ -29,14 +29,10 @@ qlog_ages_begin(uint32 nqueues)
 	frames_left = (int64) FRAMES_PER_READ * (nqueues > AGE_MANY_QUEUES ? AGE_READS_OF_MANY : AGE_READS);
 }
 
-/* Take so much from the allowance, or return false if less is left. */
-static bool
-ages_spend(int64 frames)
+bool
+qlog_ages_may_read(void)
 {
-	if (frames_left < frames)
-		return false;
-	frames_left -= frames;
-	return true;
+	return frames_left >= FRAMES_PER_READ;
 }
 
 /*
@@ -127,8 +123,11 @@ ages_read_if_allowed(const QlogAges *ages, const QlogAgeCandidate *candidate)
 	bool		is_cheap = ages_is_indexed(candidate) || ages->may_search;
 	int64		pushed_at = PG_INT64_MAX;
 
-	if (!candidate->is_last && is_cheap && ages_spend(FRAMES_PER_READ))
+	if (!candidate->is_last && is_cheap && qlog_ages_may_read())
+	{
+		frames_left -= FRAMES_PER_READ;
 		pushed_at = ages_read(candidate);
+	}
 	return pushed_at == PG_INT64_MAX && candidate->last_push != 0 ? qlog_told(candidate->last_push) : pushed_at;
 }
 
@@ -170,7 +169,7 @@ ages_read_frame(const QlogLocation *loc, QcMessage *message, int64 *pushed_at)
 	QcLocation	record;
 	QcError		ignored;
 
-	if (frames_left < FRAMES_PER_READ || (loc->location.file != 0 && loc->location.size > AGE_RECORD_BYTES))
+	if (!qlog_ages_may_read() || (loc->location.file != 0 && loc->location.size > AGE_RECORD_BYTES))
 		return false;
 	if (qlog_fetch_try(loc, message, pushed_at, &ignored) != QC_OK)
 		return false;

@@ -49,6 +49,9 @@ typedef struct QlogAges
 /* Renew the allowance. Call this once for each reading of a view, which covers so many queues. */
 extern void qlog_ages_begin(uint32 nqueues);
 
+/* Does the allowance cover another read? */
+extern bool qlog_ages_may_read(void);
+
 /* Note the candidates of a group. For QLOG_AGE_NEXT, any group of their queue will do. The caller holds the state lock. */
 extern void qlog_ages_note(QlogAges *ages, QlogAgeKind kind, const QcGroup *group, const QcCandidates *found);
 

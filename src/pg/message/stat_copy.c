@@ -346,8 +346,8 @@ qlog_stat_copy_partitions(uint64 id, uint64 after, const QlogStatGroup *only, Ql
 }
 
 /*
- * Note the message that the default group's next pop would take first. The caller holds the state
- * lock.
+ * Note the message that the default group's next pop would take first. The exporters promise that group, so
+ * the named ones count only without it. The caller holds the state lock.
  */
 static void
 stat_note_next_message(const QcQueue *queue, QlogStatQueue *row)
@@ -356,10 +356,16 @@ stat_note_next_message(const QcQueue *queue, QlogStatQueue *row)
 	QcView		next;
 
 	qc_assert_locked(qlog_state);
-	row->has_default_group = group != NULL;
 	row->has_next = group != NULL && qc_view_next(qlog_state, group, &next);
 	if (row->has_next)
 		qlog_locate(next.partition, next.position, 0, &next.hint, &row->next);
+	row->named_next_by = 0;
+	for (const QcGroup *named = group != NULL ? NULL : QC_AT(qlog_state, QcGroup, queue->groups);
+		 named != NULL && row->named_next_by == 0; named = QC_AT(qlog_state, QcGroup, named->next))
+	{
+		if (named->state == QC_GROUP_LIVE && qc_view_next(qlog_state, named, &next))
+			row->named_next_by = next.partition->last_push;
+	}
 }
 
 /* Copy a queue and the sums over its groups. The caller holds the state lock. */

@@ -89,9 +89,9 @@ typedef struct QlogStatQueue
 	uint64		waiting;
 	uint64		nwaiters;		/* processes that wait for messages */
 	uint64		wakeups;
-	bool		has_default_group;
 	bool		has_next;
 	QlogLocation next;			/* the message that the default group's next pop takes first */
+	int64		named_next_by;	/* without that group: some group's next message is no newer, or 0 */
 	uint64		bytes;			/* written into its log */
 	uint64		live_bytes;		/* of messages that are not done */
 } QlogStatQueue;

@@ -79,18 +79,18 @@ stat_age_of_next(const QlogStatQueue *row, Datum *value, bool *null)
 	int64		now = qlog_now();
 	int64		pushed_at = row->queue.last_push;
 
-	/* The exporters promise the default group, so the named ones count only without it. */
-	if (!row->has_default_group && row->backlog.ready + row->backlog.blocked > 0)
-	{
-		pushed_at = qlog_stat_oldest_next(row->queue.id);
-		*null = pushed_at == PG_INT64_MAX;
-		*value = *null ? (Datum) 0 : qlog_age_datum(pushed_at, now);
-		return;
-	}
-	*null = !row->has_next;
+	*null = !row->has_next && row->named_next_by == 0;
 	if (*null)
 		return;
-	(void) qlog_fetch_time(&row->next, &pushed_at);
+	if (row->named_next_by != 0 && qlog_ages_may_read())
+	{
+		*value = qlog_age_datum(qlog_stat_oldest_next(row->queue.id), now);
+		return;
+	}
+	if (row->has_next)
+		(void) qlog_fetch_time(&row->next, &pushed_at);
+	else
+		pushed_at = row->named_next_by;
 	pushed_at = pushed_at == 0 ? now : qlog_told(pushed_at);
 	*value = qlog_age_datum(pushed_at, now);
 }

@@ -62,7 +62,7 @@ sub dated_by
 
 is(dated_by(1), 20, 'with few queues, each is as old as its first message');
 $node->sql("select queue_create('empty' || n) from generate_series($_ * 30, $_ * 30 + 29) n") foreach 1 .. 8;
-cmp_ok(dated_by(1), '>=', 16, 'with many, the first ones are');
+cmp_ok(dated_by(1), '>=', 8, 'with many, the first ones are');
 is(dated_by(2), 20, 'and all are at least as old as their last push');
 
 done_testing();

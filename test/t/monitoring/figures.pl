@@ -199,6 +199,10 @@ sub scene_of_counters
 	pop_one($plain, $group, 'ann');
 	$model->remove($plain, $model->push_one($plain, ''), $_) foreach qw(delete cancel);
 	$model->$_($plain, 'bob') foreach qw(push_duplicate push_replacement push_delayed);
+	$model->lock_first($plain, $group, 'bob', \&look);
+	my $in_the_way = pop_one($plain, $group, 'bob');
+	look();
+	$model->release($in_the_way, 0);
 	$model->purge($plain);
 	$model->push_many($plain, '', $QlogFigureModel::MAX_LEASES + 1);
 
@@ -243,6 +247,18 @@ sub scene_of_named_groups
 	return look();
 }
 
+# The oldest message sleeps, so it is not the next one.
+sub scene_of_sleeper
+{
+	$model->purge($plain);
+	$model->push_one($plain, '');
+	$model->release(pop_one($plain, $plain->{groups}{''}, ''), 1);
+	look();
+	$model->push_one($plain, '');
+	look();
+	return $model->ack(pop_one($plain, $plain->{groups}{''}, ''), 1);
+}
+
 # The oldest message is in neither the first partition nor the one that has been quiet for longest.
 sub scene_of_old_keys
 {
@@ -267,6 +283,7 @@ scene_of_redrive();
 scene_of_named_groups();
 look_at_standby();
 scene_of_old_keys();
+scene_of_sleeper();
 
 my @events = (\&crash, \&fall_asleep, \&restart, sub { rewrite($named) });
 foreach my $round (1 .. $ENV{QLOG_ROUNDS} // sized(4, 24))
