@@ -83,6 +83,7 @@ qlog_process_begin(QlogWorkerKind process)
 	if (first)
 	{
 		own->pgprocno = QLOG_PROC_NUMBER();
+		pg_write_barrier();		/* pairs with qlog_process_wake, which takes no lock */
 		own->pid = MyProcPid;
 	}
 	qlog_unlock_state();
