@@ -280,6 +280,7 @@ qc_log_place(QcState *st, QcLog *log, uint64_t size, uint64_t segment_size)
 	{
 		assert(log->file < log->last_file);
 		log->allocated = log_file_allocated(log, log->file + 1, segment_size);
+		log->closed_bytes += log->tail;
 		log->file++;
 		log->tail = QC_FILE_HEADER_SIZE;
 		qc_log_list(st, log, QC_LOGS_ROLLED);
@@ -300,6 +301,7 @@ qc_log_seal(QcState *st, QcLog *log, uint64_t segment_size)
 		!log_fits_ahead(log, log->credit, log->credit > 0 ? log->record_max : 0, segment_size))
 		return false;
 	log->allocated = log_file_allocated(log, log->file + 1, segment_size);
+	log->closed_bytes += log->tail;
 	log->file++;
 	log->tail = QC_FILE_HEADER_SIZE;
 	qc_log_list(st, log, QC_LOGS_ROLLED);

@@ -51,6 +51,7 @@ typedef struct QcLog
 	uint64_t	looked_at;		/* its end at the checkpointer's last visit */
 	int64_t		dedup_since;	/* of the last start: since when dedup ids in it counted */
 	bool		dedup_rebuilt;	/* ... and whether it read some of them */
+	uint32_t	reclaimed;		/* grows when reclaim deletes or rewrites one of its files */
 	int64_t		last_dedup;		/* newest push with a dedup id that is known of; 0 = none */
 	uint32_t	nqueues;		/* queues whose messages go here; q0: 0 */
 	uint32_t	grown;			/* consecutive visits that found it grown */
@@ -58,6 +59,7 @@ typedef struct QcLog
 								 * there */
 	uint64_t	removals;		/* grows when messages in it are gone: reclaim looks again */
 	uint64_t	first_file;		/* no file below it exists, as far as reclaim knows */
+	uint64_t	closed_bytes;	/* size of the closed files that exist (core/space/reclaim_size.c) */
 } QcLog;
 
 /* Where a record goes. */

@@ -392,7 +392,7 @@ stat_copy_queue(const QcQueue *queue, QlogStatQueue *row)
 	row->waiting += queue->delayed + qc_view_moving(qlog_state, queue);
 	stat_note_next_message(queue, row);
 	row->live_bytes = qc_volume_queue(qlog_state, queue);
-	row->bytes = log == NULL ? 0 : (log->file - 1) * qlog_segment_bytes() + log->tail;
+	row->bytes = log == NULL ? 0 : log->closed_bytes + log->tail;
 }
 
 uint32
