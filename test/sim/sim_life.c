@@ -127,6 +127,8 @@ sim_start(SimServer *server)
 		(void) sim_server_spawn(server, sim_dedup_main);
 	if (server->world->config.dumps)
 		(void) sim_server_spawn(server, sim_dump_main);
+	if (server->world->config.prunes)
+		(void) sim_server_spawn(server, sim_index_main);
 	for (uint32_t i = 0; i < server->world->config.guards; i++)
 		(void) sim_server_spawn(server, sim_guard_main);
 }

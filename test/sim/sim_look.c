@@ -347,7 +347,7 @@ sim_look(SimServer *server)
 		if (queue->state != QC_QUEUE_DEAD)
 			good = look_at_queue(&look, queue);
 	}
-	good = good && judge(&look) && sim_dedup_look(server);
+	good = good && judge(&look) && sim_dedup_look(server) && sim_index_look(server);
 	w->totals.recoveries++;
 	free(look.seen);
 	free(look.areas);

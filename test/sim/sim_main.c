@@ -159,6 +159,9 @@ run_share(const void *argument)
 		   (unsigned long long) totals.snapshots);
 	printf("# %llu twins of dedup ids found, %llu steps on their runs; %llu letters redriven\n",
 		   (unsigned long long) totals.twins, (unsigned long long) totals.run_steps, (unsigned long long) totals.redrives);
+	if (totals.pruned > 0)
+		printf("# %llu merged indexes pruned, %llu crashes at their rename\n", (unsigned long long) totals.pruned,
+			   (unsigned long long) totals.prune_crashes);
 	if (totals.dumps > 0)
 		printf("# %llu replays of dumps compared\n", (unsigned long long) totals.dumps);
 	if (totals.beside > 0)

@@ -47,6 +47,7 @@ static const Mutant mutants[] = {
 	{"messages in flight are removed", QC_MUTANT_RETAIN_HELD, {"life-retained"}},
 	{"the start is not stored", QC_MUTANT_RETAIN_LOST, {"life-retained"}},
 	{"a rewritten file is not synced", QC_MUTANT_COPY_UNSYNCED, {"life-reclaim", "life-snapshot"}},
+	{"a pruned index leaves out a file", QC_MUTANT_PRUNE_SKIPS_FILE, {"life-prune"}},
 	{"a snapshot does not hold the floor", QC_MUTANT_SNAPSHOT_UNHELD, {"life-snapshot"}},
 	{"nothing is ever gone", QC_MUTANT_NOTHING_GONE, {"churn"}},
 	{"an unneeded record stays unless removing it pays", QC_MUTANT_NEVER_OVERDUE, {"churn-timeout"}},

@@ -55,4 +55,7 @@ typedef enum SimDamage
 /* Damage to a directory after some work. */
 extern bool sim_damage(SimWorld *world, SimDamage kind);
 
+/* sim_index.c: work, crash and start again, until several merged indexes have been pruned. */
+extern bool sim_prune_life(SimWorld *w);
+
 #endif							/* SIM_RUN_H */

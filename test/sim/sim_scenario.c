@@ -256,6 +256,19 @@ churn(SimConfig *c)
 	c->lost = 20;
 }
 
+/* Many small files come and go beside a few held messages, so merged indexes are built and pruned. */
+static void
+pruned(SimConfig *c)
+{
+	churn(c);
+	c->names = 1;
+	c->segment = 4096;
+	c->large = c->ages = c->snapshot = c->lost = 0;
+	c->delay = 1;
+	c->expire = 50;
+	c->prunes = true;
+}
+
 static void
 churn_shared(SimConfig *c)
 {
@@ -302,6 +315,13 @@ full(SimConfig *c)
 }
 
 /* ---- what is done ---- */
+
+static bool
+run_prunes(SimWorld *world, const SimScenario *scenario)
+{
+	(void) scenario;
+	return sim_prune_life(world);
+}
 
 static bool
 run_life(SimWorld *world, const SimScenario *scenario)
@@ -363,6 +383,7 @@ const SimScenario sim_scenarios[] = {
 	{"life-limits", "... and with limits of concurrency and rate", 8, limited, run_life, 0},
 	{"life-ordered", "... among commits that only the WAL makes durable", 8, ordered, run_life, 0},
 	{"life-reclaim", "... whose files go and are rewritten", 16, reclaimed, run_life, 0},
+	{"life-prune", "... whose merged indexes are pruned meanwhile", 4, pruned, run_prunes, 0},
 	{"life-retained", "... that removes what is done", 16, retained, run_life, 0},
 	{"life-snapshot", "... that loses its checkpoint and begins with a snapshot", 16, snapshots, run_life, 0},
 	{"life-dump", "... whose logs a dump replays up to its cut", 16, dumps, run_life, 0},

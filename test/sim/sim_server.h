@@ -13,6 +13,7 @@
  *	 sim_upkeep.c	qlog's checkpointer
  *	 sim_retain.c	retention
  *	 sim_reclaim.c	reclaim, and how readers get along with it
+ *	 sim_index.c	merged indexes, and their pruning
  *	 sim_client.c	what clients do
  *	 sim_push.c		... what they push, and to which queues
  *	 sim_pop.c		... with leases
@@ -325,6 +326,13 @@ extern void sim_reclaim_main(SimProc *p);
 
 /* FLOOR is at least this from then on. */
 extern QcStatus sim_raise_floor(SimProc *p, uint64_t seq);
+
+/* ---- sim_index.c ---- */
+
+extern void sim_index_main(SimProc *p);
+
+/* After a start: does each merged index name all the records under it? */
+extern bool sim_index_look(SimServer *server);
 
 /* ---- sim_client.c, sim_pop.c ---- */
 

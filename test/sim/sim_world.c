@@ -140,6 +140,8 @@ sim_totals_add(SimTotals *totals, const SimWorld *world, uint64_t steps)
 	totals->recoveries += world->totals.recoveries;
 	totals->deleted += world->totals.deleted;
 	totals->rewritten += world->totals.rewritten;
+	totals->pruned += world->totals.pruned;
+	totals->prune_crashes += world->totals.prune_crashes;
 	totals->snapshots += world->totals.snapshots;
 	totals->dumps += world->totals.dumps;
 	totals->twins += world->totals.twins;

@@ -60,6 +60,7 @@ typedef struct SimConfig
 	uint32_t	reclaim;		/* steps between two passes of reclaim, about; 0 = none */
 	uint32_t	snapshot;		/* steps between two snapshots, about; 0 = none are taken */
 	bool		dumps;			/* one dump follows another */
+	bool		prunes;			/* merged indexes are built and pruned */
 	uint32_t	lost;			/* per cent of starts before which the checkpoint is lost */
 	uint32_t	spoil;			/* ... a file of dedup ids is damaged */
 	uint32_t	faults;			/* per cent of rounds in which calls of the disk fail */
@@ -85,6 +86,8 @@ typedef struct SimTotals
 	uint64_t	recoveries;		/* judged */
 	uint64_t	deleted;		/* files that reclaim has removed, and written anew */
 	uint64_t	rewritten;
+	uint64_t	pruned;			/* merged indexes */
+	uint64_t	prune_crashes;	/* planned at the rename of one */
 	uint64_t	snapshots;		/* that a start began with */
 	uint64_t	dumps;			/* whose replay was compared */
 	uint64_t	twins;			/* that lookups of dedup ids have found */

@@ -473,7 +473,7 @@ test_too_large(void)
 	begin(0);
 	for (uint64_t file = 1; file <= 40; file++)
 		put_wide_file(file, file * 200);
-	for (; rounds < 100 && make(1, 41, false, 1024 * QC_MERGED_CELL, &left) == QC_END; left = 1)
+	for (; rounds < 100 && make(1, 41, false, 1700 * QC_MERGED_CELL, &left) == QC_END; left = 1)
 		rounds++;
 	CHECK_U64((uint64_t) rounds, 10 + 2);
 	CHECK_U64((uint64_t) directories(), 10);

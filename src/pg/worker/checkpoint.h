@@ -101,6 +101,9 @@ extern int64 qlog_estimates_due_in(void);
  */
 extern bool qlog_upkeep_index(QlogWorker *worker);
 
+/* Show that a log file could not be indexed, until it has an index or is gone. `what` must be a constant. */
+extern void qlog_upkeep_index_failed(QlogWorker *worker, uint64 log, uint64 file, const QcError *err, const char *what);
+
 /* Forget which files of a log have been indexed. */
 extern void qlog_upkeep_index_forget(uint64 log);
 

@@ -97,8 +97,8 @@ follower_trim_stash(QlogWorker *worker, QcRecover *start)
 	if (obsolete.seq != 0 && qlog_state->checkpoint_seq >= obsolete.seq && !qlog_store_is_diverted() && qlog_backup_keep_out())
 	{
 		QLOG_STOP("follow-before-trim");
-		if (qc_stash_remove(qlog_io(), 0, obsolete.segment, start->stash_damaged, &err) != QC_OK)
-			qlog_worker_error(worker, &err, "could not remove folded segments of the stash");
+		qlog_worker_report(worker, qc_stash_remove(qlog_io(), 0, obsolete.segment, start->stash_damaged, &err), &err,
+						   "could not remove folded segments of the stash");
 		qlog_backup_let_in();
 		QLOG_STOP("follow-after-trim");
 		if (start->stash_damaged)

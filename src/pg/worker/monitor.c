@@ -24,16 +24,6 @@
 
 static uint32 nfiles = 1;		/* 0 only if it is known that there are no trace files */
 
-/* Show the outcome of a chore in the row. A success clears only an error of the same chore. */
-static void
-monitor_report(QlogWorker *row, QcStatus status, const QcError *err, const char *what)
-{
-	if (status != QC_OK)
-		qlog_worker_error(row, err, what);
-	else if (strncmp(row->last_error, what, strlen(what)) == 0)
-		qlog_worker_error(row, NULL, NULL);
-}
-
 /* Write a block of events if it is full or has waited long enough. */
 static int64
 monitor_write_traces(QlogWorker *row)
@@ -48,7 +38,7 @@ monitor_write_traces(QlogWorker *row)
 		due = qlog_monotonic() + WRITE_DELAY_US;
 	if (buffered < QC_TRACE_RAW_MAX && qlog_duty_left(due) > 0)
 		return qlog_duty_left(due);
-	monitor_report(row, qlog_archive_write(&err), &err, "could not store traces");
+	qlog_worker_report(row, qlog_archive_write(&err), &err, "could not store traces");
 	nfiles = Max(nfiles, 1);
 	due = 0;
 	return 0;
@@ -67,7 +57,7 @@ monitor_prune_traces(QlogWorker *row)
 		return -1;
 	if (max_size != qlog_trace_max_size || qlog_duty_left(last + interval) == 0)
 	{
-		monitor_report(row, qlog_archive_prune(&nfiles, &err), &err, "could not delete old traces");
+		qlog_worker_report(row, qlog_archive_prune(&nfiles, &err), &err, "could not delete old traces");
 		last = qlog_monotonic();
 		max_size = qlog_trace_max_size;
 	}

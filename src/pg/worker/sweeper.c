@@ -35,6 +35,7 @@
 #include "pg/worker/monitor.h"
 #include "pg/worker/worker.h"
 
+#define SWEEP_FAILED	"could not sweep a queue"
 #define MISSING_MAX 1024		/* per scan; more are found by the next ones */
 
 /* OIDs, sorted. */
@@ -272,7 +273,7 @@ sweeper_change_queues(QlogWorker *worker, const Missing *missing, Oid database, 
 		qc_error_clear(&err);
 		entry.context = &sweep;
 		if (qlog_try_log_small(&entry, &err) != QC_OK)
-			qlog_worker_error(worker, &err, "could not sweep a queue");
+			qlog_worker_error(worker, &err, SWEEP_FAILED);
 		if (entry.seq == 0)
 			continue;
 		pg_atomic_fetch_add_u32(&qlog_shared->catalog_generation, 1);
@@ -347,6 +348,8 @@ sweeper_run_pass(QlogWorker *worker)
 		sweeper_drop_database_queues(worker, &found, found.databases[i]);
 	for (uint32 i = 0; i < found.nroles; i++)
 		sweeper_remove_role(worker, &found, found.roles[i]);
+	if (found.ndatabases + found.nroles == 0)
+		qlog_worker_withdraw(worker, SWEEP_FAILED);
 	worker->passes++;
 	worker->last_pass_us = qlog_monotonic() - began;
 	worker->last_pass_at = GetCurrentTimestamp();

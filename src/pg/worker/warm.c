@@ -74,7 +74,7 @@ warm_log(QlogWorker *worker, QcWarm *warm)
 	/* The records must have been written to the file before they can be read from it. */
 	status = qlog_write_noerror(qlog_newest_seq(), &err) ? qc_warm_load(warm, &cache, &err) : err.code;
 	if (status != QC_OK && status != QC_MISSING)
-		qlog_worker_error(worker, &err, "could not index an active log file");
+		qlog_upkeep_index_failed(worker, warm->log, warm->file, &err, "could not index an active log file");
 	if (status == QC_OK)
 	{
 		qlog_lock_state();

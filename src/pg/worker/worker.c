@@ -73,6 +73,22 @@ qlog_worker_error(QlogWorker *worker, const QcError *err, const char *what)
 }
 
 void
+qlog_worker_withdraw(QlogWorker *worker, const char *what)
+{
+	if (strncmp(worker->last_error, what, strlen(what)) == 0)
+		qlog_worker_error(worker, NULL, NULL);
+}
+
+void
+qlog_worker_report(QlogWorker *worker, QcStatus status, const QcError *err, const char *what)
+{
+	if (status == QC_OK)
+		qlog_worker_withdraw(worker, what);
+	else
+		qlog_worker_error(worker, err, what);
+}
+
+void
 qlog_worker_interrupts(void)
 {
 	qlog_files_catch_up();
@@ -109,8 +125,10 @@ qlog_process_wake(int process)
 {
 	const QlogProcess *other = &qlog_shared->processes[process];
 
-	if (process < QLOG_WORKER_COUNT && other->pid != 0)
-		SetLatch(&ProcGlobal->allProcs[other->pgprocno].procLatch);
+	if (process >= QLOG_WORKER_COUNT || other->pid == 0)
+		return;
+	pg_read_barrier();			/* the process writes its pgprocno before its pid */
+	SetLatch(&ProcGlobal->allProcs[other->pgprocno].procLatch);
 }
 
 void

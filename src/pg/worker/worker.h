@@ -23,6 +23,12 @@ extern void qlog_worker_state(QlogWorker *worker, const char *state);
 /* Show an error in the row, or clear it if err is NULL. A repeated error is logged only once. */
 extern void qlog_worker_error(QlogWorker *worker, const QcError *err, const char *what);
 
+/* Clear the row's error if it was shown with this `what`. An error of another chore stays. */
+extern void qlog_worker_withdraw(QlogWorker *worker, const char *what);
+
+/* Show the outcome of a chore in the row. A success clears only an error of the same chore. */
+extern void qlog_worker_report(QlogWorker *worker, QcStatus status, const QcError *err, const char *what);
+
 /* Does the row already show this error? */
 extern bool qlog_worker_told(const QlogWorker *worker, const QcError *err, const char *what);
 
