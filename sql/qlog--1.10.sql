@@ -1032,6 +1032,18 @@ Only members of pg_monitor may read it.
 Errors: 53200 (out of memory).';
 GRANT SELECT ON qlog_files TO pg_monitor;
 
+CREATE FUNCTION qlog_disk_usage(OUT kind text, OUT database text, OUT queue text, OUT log_id bigint, OUT files bigint, OUT bytes bigint)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'qlog_disk_usage_view' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
+COMMENT ON FUNCTION qlog_disk_usage() IS 'Rows of the view qlog_disk_usage.';
+REVOKE ALL ON FUNCTION qlog_disk_usage() FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION qlog_disk_usage() TO pg_monitor;
+CREATE VIEW qlog_disk_usage AS SELECT * FROM qlog_disk_usage();
+COMMENT ON VIEW qlog_disk_usage IS
+'Shows the disk space of all files in the directories of qlog, by kind of file and by queue.
+The sum of its bytes is what du counts. Only members of pg_monitor may read it.';
+GRANT SELECT ON qlog_disk_usage TO pg_monitor;
+
 CREATE FUNCTION qlog_devices(OUT directory text, OUT shared_logs text[], OUT used_bytes bigint, OUT free_bytes bigint,
                              OUT used_pct double precision, OUT reserve_bytes bigint, OUT stops_pushes boolean) RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'qlog_devices_view' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 3;

@@ -12,7 +12,7 @@ DECLARE
     other text;
 BEGIN
     FOREACH added IN ARRAY ARRAY[
-        'queue_message_leases(text, uuid)']
+        'queue_message_leases(text, uuid)', 'qlog_disk_usage()', 'qlog_disk_usage']
     LOOP
         IF added LIKE '%)' THEN
             names := pg_catalog.array_append(names, pg_catalog.split_part(added, '(', 1));
@@ -58,3 +58,18 @@ COMMENT ON FUNCTION queue_message_leases(text, uuid) IS
 'Returns the leases that hold a message now, with their consumer groups.
 Returns no row if the message is not leased, or if message_id is NULL.
 Errors: 42704, 42501 (no SELECT on qlog_messages), 22004, XX001.';
+
+
+---- Who uses the disk
+
+CREATE FUNCTION qlog_disk_usage(OUT kind text, OUT database text, OUT queue text, OUT log_id bigint, OUT files bigint, OUT bytes bigint)
+RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'qlog_disk_usage_view' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
+COMMENT ON FUNCTION qlog_disk_usage() IS 'Rows of the view qlog_disk_usage.';
+REVOKE ALL ON FUNCTION qlog_disk_usage() FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION qlog_disk_usage() TO pg_monitor;
+CREATE VIEW qlog_disk_usage AS SELECT * FROM qlog_disk_usage();
+COMMENT ON VIEW qlog_disk_usage IS
+'Shows the disk space of all files in the directories of qlog, by kind of file and by queue.
+The sum of its bytes is what du counts. Only members of pg_monitor may read it.';
+GRANT SELECT ON qlog_disk_usage TO pg_monitor;
