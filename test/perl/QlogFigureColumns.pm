@@ -86,6 +86,7 @@ our %UNCHECKED_VIEWS = (
 		  qw(qlog_stat_server qlog_stat_log qlog_stat_log_history qlog_stat_memory qlog_stat_workers qlog_stat_traces
 		  qlog_stat_follower qlog_stat_replication qlog_stat_progress_reclaim qlog_stat_progress_verify)
 	),
+	qlog_disk_usage => 'The test disk_usage compares it with du.',
 	qlog_devices => 'It describes whole file systems, which other programs share.',
 	qlog_damage => 'It needs a damaged file, as in the tests of t/damage.',
 	(map { $_ => 'It describes handlers or schedules, which the model does not have.' } qw(qlog_handlers qlog_schedules qlog_last_ticks)));
