@@ -8,7 +8,7 @@ use warnings;
 use File::Temp qw(tempdir);
 use Test::More;
 
-delete @ENV{qw(MAKEFLAGS MAKELEVEL MFLAGS)};
+delete @ENV{qw(MAKEFLAGS MAKELEVEL MFLAGS DEBUG METER SAN COVERAGE)};
 my $dir = tempdir(CLEANUP => 1);
 my $pg_config = $ENV{PG_CONFIG} || 'pg_config';
 
