@@ -1,0 +1,323 @@
+# Each finding about a queue is staged beside a producer and a second queue. Its hint names the cause, each statement in it
+# does what the hint says and no more, and the finding ends with its cause.
+
+use strict;
+use warnings;
+
+use QlogHints;
+use QlogWire;
+use Test::More;
+
+my $node = hints_server("qlog.retention_naptime = '50ms'");
+my $q = $QlogHints::QUEUE;
+
+sub produces_ok
+{
+	return is($node->sqlstate("set role app; begin; insert into orders values (1); select queue_push($q, '0'); commit"),
+		undef, "the producer's transaction commits");
+}
+
+sub drain { return as('app', "select count(*) from queue_pop($q, 10000, '${\ ($_[0] // '')}', auto_ack => true)") }
+
+# Pops so many messages one by one. Those whose payload n meets the condition fail, and the others succeed.
+sub work
+{
+	my ($count, $fails) = @_;
+
+	return as('app',
+		"do \$\$ declare m record; n int; begin for i in 1 .. $count loop
+			select * into m from queue_pop($q); n := m.payload;
+			if $fails then perform queue_fail(m.lease_id, reason => 'HTTP 503'); else perform queue_ack(m.lease_id); end if;
+			commit;
+		end loop; end \$\$");
+}
+
+sub errors_seen_by { return as($_[0], "select count(last_error) from qlog_messages where queue = $q") }
+
+# Tries to push a message of so many bytes, and returns the SQLSTATE or 'accepted'.
+sub push_bytes
+{
+	return $node->sqlstate("set qlog.compression_level = 0; select queue_push($q, repeat('x', $_[0])::bytea)") // 'accepted';
+}
+
+subtest 'no_consumer' => sub {
+	stage();
+	push_many(3);
+
+	my $hint = hint_of('no_consumer');
+
+	is_deeply([ $hint =~ /unsubscribe/ ], [], 'the last group is not to be dropped');
+	like($hint, qr/stop the producers\. The owner can then drop the queue, which removes all/, 'but the queue, by its owner');
+	unlike(alert_of('QlogConsumersStopped'), qr/unsubscribe/, 'nor does the alert advise that');
+
+	as('app', "select queue_subscribe($q, 'au''dit', 'oldest'); select queue_pop($q, 1, 'au''dit', lease => '1 h')");
+	$hint = hint_of('no_consumer');
+	like($hint, qr/may manage .* removes the group with its messages and dead letters for good/, 'another group may go');
+	follow($hint, 'manager');
+	is(states(), "au'dit leased 1, au'dit ready 2", 'only its own messages are removed');
+	produces_ok();
+	ended('no_consumer', 'with the group');
+
+	stage('{"retention": "1 day"}');
+	push_many(3);
+	follow(hint_of('no_consumer'), 'manager');
+	produces_ok();
+	is(findings(), '', 'with a retention the last group may go, which leaves an archive');
+
+	stage();
+	push_many(3);
+	drain();
+	ended('no_consumer', 'with a consumer');
+};
+
+subtest 'no_groups' => sub {
+	stage();
+	push_many(2);
+	as('app', "select queue_unsubscribe($q, '')");
+	is(findings(), '', 'a queue that does not grow is no finding');
+	push_many(3);
+	is(findings(''), 'no_groups', 'one that grows is');
+	as('app', "select queue_pause($q, 'push')");
+	is(findings(), 'paused', 'but not while it cannot');
+	as('app', "select queue_resume($q)");
+	$node->restart;
+
+	my $hint = hint_of('no_groups', '');
+
+	as('manager', "select queue_set($q, 'retention', '1 day')");
+	like($hint, qr/retention, which removes older messages for good/, 'the hint warns of retention');
+	ended('no_groups', 'with a retention');
+	as('manager', "select queue_reset($q, 'retention')");
+	is($node->sql("select depth >= 3 from qlog_stat_queues where queue = $q"), 't', 'the queue has kept the pushes');
+
+	my $kept = $node->sql("select depth from qlog_stat_queues where queue = $q");
+
+	follow($hint, 'manager');
+	is(drain(), $kept, 'the new group gets all of them');
+	produces_ok();
+	ended('no_groups', 'with a group');
+};
+
+subtest 'only_failures and paused' => sub {
+	foreach my $source ('the hint', 'the alert')
+	{
+		stage('{"retry_delay": "1 h"}');
+		push_many(20);
+		work(12, 'true');
+
+		my $hint = hint_of('only_failures');
+		my $text = $source eq 'the hint' ? $hint : alert_of('QlogConsumersFailing');
+
+		like($text, qr/to a role that may pop.*may manage/, "$source names the privileges");
+		is(errors_seen_by('watcher') . ' ' . errors_seen_by('popper'), '0 12', 'the errors need pop');
+		like(hint_of('behind'), qr/^The deliveries fail, so more consumers will not help/, 'behind has the same cause');
+		follow($text, 'manager');
+		produces_ok();
+		is(drain() . ': ' . states(), '0: ready 9, retrying 12', 'pops find nothing, and no message is lost');
+	}
+	is_deeply([ steps_of(hint_of('only_failures')) ], [], 'a paused queue is not to be paused');
+	like(hint_of('behind'), qr/^Pops are paused/, 'behind names the pause');
+	as('app', "select queue_pause($q, 'push')");
+	follow(hint_of('behind'), 'manager');
+	is($node->sql("select paused from qlog_queues where queue = $q"), 'push', 'its statement resumes only the pops');
+	follow(hint_of('paused'), 'manager');
+	ended('paused', 'with the pause');
+	drain();
+	ended($_, 'with a success') foreach qw(only_failures behind);
+};
+
+subtest 'many_retries' => sub {
+	foreach my $key ('null', 'n::text')
+	{
+		stage('{"retry_delay": "1 h", "retry_limit": 25}');
+		as('app', "select queue_subscribe($q, 'audit')");
+		push_many(150, "partition => $key");
+		as('app', "select queue_nack(lease_id) from queue_pop($q, 1, 'audit')");
+		work(150, 'n % 3 = 1');
+		is(findings(''), '', 'a fresh burst of failures is no finding');
+
+		my $hint = hint_of('many_retries');
+
+		is( $node->sql("select consumer_group, detail from qlog_health(idle => '0') where finding = 'many_retries'"),
+			'|50 messages wait for a retry, and more than a fifth of the recent deliveries have failed.', 'a lasting one is');
+		as('app', "select queue_push($q, '0', 'late', delay => '1 day')");
+		follow($hint, 'popper');
+		is($node->sql("select consumer_group, count(*) from qlog_messages where queue = $q and visible_at > now() group by 1 order by 1"),
+			"|1\naudit|2", 'the delayed message and the retry of the other group go on waiting');
+		ended('many_retries', 'when they are due');
+		work(50, 'false');
+		is($node->sql("select lag from qlog_stat_consumer_groups where queue = $q and consumer_group = ''"), 0, 'and all are delivered');
+		produces_ok();
+	}
+};
+
+subtest 'idle_in_transaction' => sub {
+	my $hung = QlogWire->to($node, user => 'app');
+	my $working = QlogWire->to($node, user => 'app');
+
+	stage();
+	push_many(3);
+	$working->value("select queue_pop($q, lease => '1 h')");
+	$hung->value("begin; insert into orders values (99); select queue_pop($q)");
+	is(findings(''), '', 'a young transaction is no finding');
+
+	my $hint = hint_of('idle_in_transaction');
+
+	like($hint, qr/its own role or a superuser can call pg_terminate_backend\(${\ $hung->pid}\)/, 'the hint names the session');
+	follow($hint, 'app');
+	ended('idle_in_transaction', 'with the session');
+	is($node->sql('select count(*) from orders where id = 99'), 0, 'its transaction is rolled back');
+	ok($node->poll_sql("select ready = 2 and leased = 1 from qlog_stat_queues where queue = $q"), 'only its message comes back');
+	is($working->value('select 1'), 1, 'the other worker lives');
+};
+
+subtest 'lease_held_long' => sub {
+	my $hung = QlogWire->to($node, user => 'app', settings => { application_name => 'hung' });
+
+	stage();
+	push_many(1);
+
+	my $lease = $hung->value("select lease_id from queue_pop($q)");
+
+	$hung->value("select count(queue_renew($lease)) from generate_series(1, 3)");
+	like(hint_of('lease_held_long'), qr/^qlog_leases names the holder/, 'the hint');
+	is(as('watcher', "select holder_application from qlog_leases where queue = $q"), 'hung', 'a monitor finds the holder');
+	$hung->value("select queue_renew($lease, '1 ms')");
+	$hung->close;
+	ended('lease_held_long', 'with the lease');
+	is(drain(), 1, 'and the message has come back');
+};
+
+subtest 'lock_held' => sub {
+	my $locker = QlogWire->to($node, user => 'app');
+
+	stage();
+	push_many(2, q{'key'});
+	$locker->value("begin; delete from qlog_messages where queue = $q and position = 0");
+	is(as('watcher', "select reason from qlog_blocked_partitions where queue = $q"), 'lock by pid ' . $locker->pid, 'a key waits');
+	follow(hint_of('lock_held'), 'app');
+	ended('lock_held', 'with the session');
+	is(states(), 'ready 2', 'the delete is rolled back');
+};
+
+subtest 'behind' => sub {
+	stage();
+	push_many(2, q{'key'});
+	is(hint_of('behind'), 'Start or add consumers.', 'ready messages need consumers');
+
+	my $lease = as('app', "select lease_id from queue_pop($q)");
+
+	like(hint_of('behind'), qr/^More consumers will not help\. qlog_blocked_partitions/, 'blocked ones do not');
+	is(drain(), 0, 'which is true');
+	push_many(1);
+	like(hint_of('behind'), qr/^More consumers help only with the ready messages/, 'there may be both');
+	as('app', "select queue_set($q, 'concurrency_limit', '1')");
+	like(hint_of('behind'), qr/^The queue option concurrency_limit .* may manage/, 'a limit is named');
+	as('manager', "select queue_set($q, 'concurrency_limit', '9')");
+	as('app', "select queue_ack($lease)");
+	is(drain() + drain(), 2, 'raising it lets the messages go');
+	ended('behind', 'with the backlog');
+};
+
+subtest 'behind_retries' => sub {
+	stage();
+	push_many(30);
+	as('app', "begin; select count(*) from queue_pop($q, 30); rollback");
+	push_many(1);
+	follow(hint_of('behind_retries'), 'manager');
+	is($node->sql("select options from qlog_queues where queue = $q"), '{"retry_in_halves": true}', 'the option is on');
+	is(hint_of('behind_retries'), 'Pop more often until they are done.', 'and is not advised again');
+	work(31, 'false');
+	ended('behind_retries', 'with the pops');
+};
+
+subtest 'dead_letters' => sub {
+	stage();
+	as('app', "select queue_subscribe($q, 'audit')");
+	push_many(2);
+	drain('audit');
+	as('app', "select queue_reject(min(lease_id)) from queue_pop($q, 2)");
+
+	my $hint = hint_of('dead_letters');
+
+	is(hint_of('dead_letters_growing', ''), $hint, 'new ones have the same hint');
+	like($hint, qr/to a role that may pop.*may manage/, 'it names the privileges');
+	is(join(' ', map { as($_, "select count(reason) from qlog_dead_letters where queue = $q") } qw(watcher popper)),
+		'0 2', 'the reasons need pop');
+	follow($hint, 'manager');
+	is(states(), 'ready 2', 'only the group that failed gets them again');
+	ended('dead_letters', 'with the redrive');
+	ended('dead_letters_growing', 'too', '');
+};
+
+subtest 'queue_full and limit_max_bytes' => sub {
+	stage('{"max_bytes": "100 kB"}');
+	is(push_bytes(200_000), '53400', 'an oversized push is refused') foreach 1 .. 4;
+	is(findings(''), '', 'that is no finding, even with its retries');
+	is(push_bytes(35_000) . push_bytes(35_000), 'acceptedaccepted', 'two large messages fit');
+	push_bytes(35_000) foreach 1 .. 4;
+	is(findings(''), '', 'the count has begun anew');
+	push_bytes(35_000);
+	is( $node->sql("select severity, finding, detail from qlog_health where queue = $q"),
+		'critical|queue_full|The last 5 pushes were refused, because they would exceed max_bytes.',
+		'repeated refusals are one, although the queue is under 70%');
+	like(hint_of('queue_full'), qr/^The default group is furthest behind\. Start or add consumers\. .*may manage/, 'its cause');
+	produces_ok();
+	is(findings(''), '', 'an accepted push ends it');
+
+	as('app', "select queue_reject(min(lease_id)) from queue_pop($q, 3); select queue_set($q, 'max_bytes', '1')");
+	push_bytes(35_000) foreach 1 .. 5;
+	like(hint_of('queue_full'), qr/^Most of the messages are dead letters/, 'dead letters may be the cause');
+	as('manager', "select queue_set($q, 'max_bytes', '1 MB')");
+	ended('queue_full', 'when the push would fit');
+
+	stage('{"max_bytes": "1 MB"}');
+	push_many(10, q{delay => '1 day'});
+	as('app', "select queue_set($q, 'max_bytes', '1')");
+	push_bytes(1) foreach 1 .. 5;
+	like(hint_of($_), qr/^Most of the messages are delayed, so more consumers will not help/, "$_: or delayed messages")
+	  foreach qw(queue_full limit_max_bytes);
+	as('manager', "select queue_reset($q, 'max_bytes')");
+	is(findings(), '', 'both end with the limit');
+};
+
+subtest 'retention' => sub {
+	stage('{"retention_bytes": "100 kB"}');
+	as('app', "select queue_subscribe($q, 'search')");
+	push_bytes(40_000) foreach 1 .. 2;
+	drain();
+	like(hint_of('limit_retention_bytes'), qr/^Group "search" is furthest behind\. Start or add/, 'the slow group is named');
+	drain('search');
+	ended('limit_retention_bytes', 'when it has caught up');
+
+	push_many(1);
+	drain('search');
+	as('app', "select queue_pop($q, lease => '1 h'), queue_set($q, 'retention', '1 s')");
+	like(hint_of('limit_retention'), qr/^The default group .* will not help, because the messages are leased/, 'a lease may be old');
+	as('manager', "select queue_set($q, 'retention', '1 day')");
+	ended('limit_retention', 'with a longer retention');
+
+	stage('{"retention": "1 ms"}');
+	as('app', "select queue_subscribe($q, 'search'); select queue_pop($q, 1, 'search')");
+	push_many(1);
+	like(hint_of('unread_removed'), qr/no recent last_poll .* may manage .* removes its messages for good/, 'a removal');
+	is(as('watcher', "select consumer_group = '' from qlog_stat_consumer_groups where queue = $q and last_poll is null"),
+		't', 'leads to the forgotten group');
+};
+
+subtest 'limit_consumer_groups and limit_grants' => sub {
+	stage();
+	as('app', "select count(queue_subscribe($q, 'g' || n)) from generate_series(1, 45) n");
+	like(hint_of('limit_consumer_groups'), qr/removes their messages for good\. .*may manage/, 'groups');
+	as('manager', "select count(queue_unsubscribe($q, 'g' || n)) from generate_series(1, 9) n");
+	ended('limit_consumer_groups', 'with fewer groups');
+
+	$node->sql(q{do $$ begin for n in 1 .. 710 loop execute 'create role r' || n; end loop; end $$});
+	as('app', "select count(queue_grant($q, 'r' || n, 'push')) from generate_series(1, 710) n");
+	like(hint_of('limit_grants'), qr/Only the owner/, 'grants');
+	as('app', "select count(queue_revoke($q, 'r' || n, 'push')) from generate_series(1, 20) n");
+	ended('limit_grants', 'with fewer grants');
+};
+
+$node->stop;
+done_testing();
