@@ -6,6 +6,7 @@ use warnings;
 use PostgreSQL::Test::Utils;
 use QlogNode;
 use QlogPage;
+use QlogWire;
 use Test::More;
 
 # The page about damage shows the name of a log file.
@@ -34,6 +35,27 @@ as_app(q{
 	select qlog.queue_nack(lease_id, retry_after => '1 h') from qlog.queue_pop('orders', partition => 'bob')});
 page_sql_ok($node, 'shop', "doc/$_.md", 'app') foreach qw(operations/troubleshooting howto/traces);
 is(as_app(q{select attempt from qlog.queue_pop('orders', partition => 'ann')}), 2, 'the remedy for a hung consumer counts an attempt');
+
+# A worker takes the poison message again as soon as it has failed, and must not get ahead of the page's script.
+as_app(q{
+	select qlog.queue_drop('orders'); select qlog.queue_create('orders', '{"retry_limit": -1}');
+	select qlog.queue_push('orders', to_json(n), 'bob') from generate_series(1, 3) n});
+my $worker = QlogWire->to($node, user => 'app', dbname => 'shop');
+my ($script) = grep { /poison uuid/ } map { $_->{code} } page_blocks('doc/operations/troubleshooting.md', 'sql');
+$worker->send_query(q{
+	do $$ begin
+		while (select depth from qlog_stat_queues where queue = 'orders') > 0 loop
+			perform case payload::text when '1' then queue_fail(lease_id) else queue_ack(lease_id) end
+			from queue_pop('orders', wait => '100 ms');
+			commit;
+			perform pg_sleep(0.002);
+		end loop;
+	end $$});
+$node->poll_query_until('shop', q{select nacked > 3 from qlog.qlog_stat_queues where queue = 'orders'});
+as_app($script);
+is($worker->result->{error}, undef, 'a running worker finishes the key');
+is(as_app(q{select payload, reason, acked from qlog_dead_letters join qlog_stat_queues using (queue) where queue = 'orders'}),
+	'1|poison message|2', 'only the poison message is a dead letter');
 page_sql_ok($node, 'shop', "doc/operations/$_.md", 'watcher') foreach qw(disk going-live);
 $node->stop;
 
