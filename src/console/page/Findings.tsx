@@ -1,5 +1,6 @@
 // The findings of qlog_health, one entry for each kind.
 import { Badge, Paper, Text } from '@mantine/core';
+import { Fragment } from 'react';
 import type { ReactElement } from 'react';
 import type { Finding, Health, Severity } from '../common/answers';
 import { count } from './format';
@@ -15,15 +16,20 @@ const HINTS: Record<string, string> = {
   paused: 'Resume the queue once the reason for the pause is gone.',
 };
 
+/** Nobody works on these queues at all, so none of them may hide behind another. */
+const NEVER_FOLDED = ['no_worker', 'no_consumer', 'no_groups'];
+
 /** The view in which one can act on a finding. */
 function placeOf({ finding, queue }: Finding): { href: string; label: string } {
   if (queue === null) return { href: to('server'), label: 'Server' };
   if (finding.startsWith('dead_letters')) return { href: to('messages', { queue, state: 'dead' }), label: 'See the dead letters' };
-  if (['no_worker', 'no_consumer', 'lock_held'].includes(finding)) return { href: to('workers'), label: 'See the workers' };
+  if (['no_worker', 'no_consumer', 'lock_held', 'idle_in_transaction'].includes(finding)) return { href: to('workers'), label: 'See the workers' };
   if (/^(handler|schedule)_/.test(finding)) return { href: to('handlers', { search: queue }), label: 'See the handlers and schedules' };
   if (finding === 'flow_held') return { href: to('flows'), label: 'See the flows' };
-  if (finding === 'only_failures') return { href: to('messages', { queue, state: 'retrying' }), label: 'See the errors' };
-  if (/^(unread_removed|limit_(max_bytes|retention))/.test(finding)) return { href: to('options', { queue }), label: 'See the options' };
+  if (['only_failures', 'many_retries'].includes(finding)) {
+    return { href: to('messages', { queue, state: 'retrying' }), label: 'See the errors' };
+  }
+  if (/^(unread_removed|queue_full|limit_(max_bytes|retention))/.test(finding)) return { href: to('options', { queue }), label: 'See the options' };
   return { href: to('queue', { queue }), label: '' };
 }
 
@@ -39,6 +45,32 @@ function Line({ finding, named }: { finding: Finding; named: boolean }): ReactEl
   );
 }
 
+const hintOf = ({ finding, hint }: Finding): string => HINTS[finding] ?? hint;
+
+function Hint({ finding }: { finding: Finding }): ReactElement {
+  return <Text size="sm" c="dimmed" className="prose">{hintOf(finding)}</Text>;
+}
+
+/** The findings of a kind after its first. A hint may name its own queue and cause, so it is shown if it differs. */
+function Others({ kind, named }: { kind: Health['kinds'][number]; named: boolean }): ReactElement | null {
+  const [first, ...others] = kind.first;
+  if (!first || others.length === 0) return null;
+  const unlisted = kind.count - kind.first.length;
+  const lines = (
+    <>
+      {others.map((other, i) => (
+        <Fragment key={i}>
+          <Line finding={other} named={named} />
+          {hintOf(other) !== hintOf(first) && <Hint finding={other} />}
+        </Fragment>
+      ))}
+      {unlisted > 0 && <Text size="sm" c="dimmed">And {count(unlisted)} lesser ones.</Text>}
+    </>
+  );
+  if (NEVER_FOLDED.includes(first.finding)) return lines;
+  return <details><summary>{count(kind.count - 1)} more like this</summary>{lines}</details>;
+}
+
 /** `named` says whether the findings concern several queues. */
 export function Findings({ health, named }: { health: Health; named: boolean }): ReactElement | null {
   if (health.kinds.length === 0 && !named) return null;
@@ -50,14 +82,8 @@ export function Findings({ health, named }: { health: Health; named: boolean }):
           <Badge color={SEVERITY_COLOURS[first.severity]}>{first.severity}</Badge>
           <div>
             <Line finding={first} named={named} />
-            <Text size="sm" c="dimmed" className="prose">{HINTS[first.finding] ?? first.hint}</Text>
-            {others.length > 0 && (
-              <details>
-                <summary>{count(all - 1)} more like this</summary>
-                {others.map((other, i) => <Line key={i} finding={other} named={named} />)}
-                {all - 1 > others.length && <Text size="sm" c="dimmed">And {count(all - 1 - others.length)} lesser ones.</Text>}
-              </details>
-            )}
+            <Hint finding={first} />
+            <Others kind={{ first: [first, ...others], count: all }} named={named} />
           </div>
         </div>
       ))}

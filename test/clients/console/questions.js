@@ -130,8 +130,10 @@ run({
       await kill(name, 500, 'bad');
     }
     await fill(odd('q'), 1, 3);
+    await fill('unserved', 1, 2);
     const page = await open('', {}, { clock: true });
     await shows(panel(page, 'Findings'), containing('z: 500 dead letters', '11 more like this', `${odd('q')}: No worker asks for its messages, of which 3 are ready`));
+    assert.ok(await panel(page, 'Findings').getByText('of which 2 are ready').isVisible(), 'no such queue is folded');
     await comesToShow(page.locator('.refresh'), /Live|old/);
     await page.route('**/api/queues', () => {});
     await comesToShow(page.locator('.refresh'), /min old/);
