@@ -20,7 +20,7 @@
 #include "pg/catalog/names.h"
 #include "pg/catalog/spelling.h"
 #include "pg/catalog/tasks.h"
-#include "pg/shared/refusals.h"
+#include "pg/shared/overflows.h"
 #include "pg/shared/shmem.h"
 #include "pg/shared/tasks_due.h"
 #include "pg/xact/forwarded.h"
@@ -509,7 +509,7 @@ lookup_check_full(QlogQueue *queue, QlogName name)
 	qlog_unlock_state();
 	if (bytes >= max)
 	{
-		qlog_refusals_count(queue->id, 1);
+		qlog_overflows_count(queue->id, 1);
 		ereport(ERROR,
 				(errcode(ERRCODE_CONFIGURATION_LIMIT_EXCEEDED),
 				 errmsg("queue \"%.*s\" is full", QLOG_NAME(name)),

@@ -20,7 +20,7 @@ typedef struct Retries
 {
 	uint64		count;			/* of those that wait for their time */
 	int			nsamples;
-	QlogLocation samples[SAMPLES_MAX];	/* the first unfinished messages of some of their partitions */
+	QlogLocation samples[SAMPLES_MAX];	/* the first message of some of their partitions */
 } Retries;
 
 /* Find samples among the group's oldest partitions that have flights. The caller holds the state lock. */

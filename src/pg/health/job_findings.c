@@ -130,6 +130,13 @@ typedef struct TaskFinding
 	const char *hint;
 } TaskFinding;
 
+#define HANDLER_HELD_HINT \
+	"Its messages wait, and lose no attempt. Remove the cause. Its owner can also replace it with handler_set(), " \
+	"or remove it with handler_drop(), which keeps the messages."
+#define SCHEDULE_HELD_HINT \
+	"qlog_schedules has the reason of each. Remove the cause. A schedule's owner can also replace it with " \
+	"schedule_set(), or remove it with schedule_drop()."
+
 /*
  * A pause has a finding of its own, and a standby is no fault. A queue may have a schedule for each user of an
  * application, so schedules get one finding for each queue.
@@ -138,13 +145,11 @@ static const TaskFinding tasks_findings[] = {
 	{"handler_held", "qlog_handlers",
 		"SELECT queue, consumer_group, format('The handler is held: %%s.', rtrim(held, '.')) FROM %s"
 		" WHERE held NOT IN ('its queue is paused', 'this server is a standby') ORDER BY 1, 2",
-	"Its messages wait, and lose no attempt. Remove the cause. Its owner can also replace it with handler_set(), "
-		"or remove it with handler_drop(), which keeps the messages."},
+	HANDLER_HELD_HINT},
 	{"schedule_held", "qlog_schedules",
 		"SELECT queue, NULL, format('%%s held. Schedule \"%%s\": %%s.', CASE count(*) WHEN 1 THEN '1 schedule is' ELSE count(*) || ' schedules are' END,"
 		" min(name), rtrim((min(ARRAY[name, held]))[2], '.')) FROM %s WHERE state = 'held' GROUP BY 1 ORDER BY 1",
-	"qlog_schedules has the reason of each. Remove the cause. A schedule's owner can also replace it with "
-		"schedule_set(), or remove it with schedule_drop()."},
+	SCHEDULE_HELD_HINT},
 	{"schedule_late", "qlog_schedules",
 		"SELECT queue, NULL, format('A tick has been due for %%s.', date_trunc('second', now() - min(next_at))) FROM %s"
 		" WHERE state = 'active' AND next_at < now() - $1 * interval '1 us' AND NOT pg_is_in_recovery() GROUP BY 1 ORDER BY 1",

@@ -90,7 +90,10 @@ lease_list_old(Health *health)
 	}
 	pfree(walk);
 
-	/* A transaction keeps its first view of the sessions, in which a busy worker would seem idle for ever. */
+	/*
+	 * A transaction keeps its first view of the sessions, in which a busy worker would seem idle
+	 * for ever.
+	 */
 	if (some_are_uncommitted)
 		pgstat_clear_backend_activity_snapshot();
 }

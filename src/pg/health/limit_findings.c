@@ -8,12 +8,12 @@
 #include "pg/catalog/lookup.h"
 #include "pg/files/disk.h"
 #include "pg/health/remedies.h"
-#include "pg/shared/refusals.h"
+#include "pg/shared/overflows.h"
 #include "pg/shared/shmem.h"
 
 #define LIMIT_RATIO		0.7
 #define DISK_RATIO		0.9
-#define REFUSALS_MIN	5		/* in a row; one oversized push with the default retries makes four */
+#define OVERFLOWS_MIN	5		/* in a row; one oversized push with the default retries makes four */
 #define RECENT_US		QC_DAY	/* for which a removal, a refusal or a push is reported */
 
 /* Copy a queue. The copy is zeroed if the queue is gone. Takes the state lock in shared mode. */
@@ -141,16 +141,16 @@ findings_add_removal(Health *health, const QlogLimit *limit)
 
 /* Count the pushes in a row that max_bytes has refused. Returns 0 if the last of them would fit now. */
 static uint64
-findings_count_refusals(const QlogLimit *limit)
+findings_count_overflows(const QlogLimit *limit)
 {
-	QlogRefusals refusals;
+	QlogOverflows overflows;
 
 	if (limit->resource != QLOG_RESOURCE_MAX_BYTES)
 		return 0;
-	refusals = qlog_refusals_of(limit->queue);
-	if (refusals.count == 0 || (int64) refusals.bytes <= limit->capacity - limit->used)
+	overflows = qlog_overflows_of(limit->queue);
+	if (overflows.count == 0 || (int64) overflows.bytes <= limit->capacity - limit->used)
 		return 0;
-	return qlog_monotonic() - refusals.last_at < RECENT_US ? refusals.count : 0;
+	return qlog_monotonic() - overflows.last_at < RECENT_US ? overflows.count : 0;
 }
 
 void
@@ -159,13 +159,13 @@ qlog_health_judge_limit(void *context, const QlogLimit *limit)
 	Health	   *health = context;
 	const QlogStatName *name = limit->queue_name;
 	bool		near = limit->ratio > (limit->resource == QLOG_RESOURCE_DISK ? DISK_RATIO : LIMIT_RATIO);
-	uint64		refused = findings_count_refusals(limit);
+	uint64		refused = findings_count_overflows(limit);
 
 	/* Both limits of retention tell of the same removal. */
 	bool		removed = limit->last_removal != 0 && limit->queue != health->removed_from &&
 		health->now - limit->last_removal < RECENT_US;
 
-	if (!near && !removed && refused < REFUSALS_MIN)
+	if (!near && !removed && refused < OVERFLOWS_MIN)
 		return;
 	if (name != NULL && !qlog_queue_seen(limit->queue, name->owner, name->flags))
 		return;
@@ -175,7 +175,7 @@ qlog_health_judge_limit(void *context, const QlogLimit *limit)
 		health->removed_from = limit->queue;
 		findings_add_removal(health, limit);
 	}
-	if (refused >= REFUSALS_MIN)
+	if (refused >= OVERFLOWS_MIN)
 		qlog_health_add(health, SEVERITY_CRITICAL, "queue_full",
 						psprintf("The last " UINT64_FORMAT " pushes were refused, because they would exceed max_bytes.",
 								 refused),
@@ -196,7 +196,10 @@ qlog_health_judge_groupless(Health *health, uint64 id)
 	const int64 *option = queue.options.value;
 	bool		is_archive = option[QC_OPT_RETENTION] != QC_FOREVER || option[QC_OPT_RETENTION_BYTES] != QC_FOREVER;
 
-	/* What the last group has left behind is no growth. Nor can a queue grow while its pushes are paused. */
+	/*
+	 * What the last group has left behind is no growth. Nor can a queue grow while its pushes are
+	 * paused.
+	 */
 	bool		grows = (uint32) queue.pushed != queue.pushed_at_unsubscribe &&
 		(queue.flags & QC_QUEUE_NO_PUSH) == 0 && qlog_health_age(health, queue.last_push) < RECENT_US;
 

@@ -51,7 +51,7 @@ qlog_remedy_has_handler(uint64 queue, const QlogStatGroup *group)
 
 /* Return the option that holds the group's messages back, or NULL. */
 static const char *
-remedy_limiting_option(const QlogStatGroup *group, const QlogStatOverdue *overdue)
+remedies_limiting_option(const QlogStatGroup *group, const QlogStatOverdue *overdue)
 {
 	if (group->at_limit != NULL)
 		return group->at_limit;
@@ -67,7 +67,7 @@ remedy_limiting_option(const QlogStatGroup *group, const QlogStatOverdue *overdu
 const char *
 qlog_remedy_backlog(const Health *health, uint64 queue, const QlogStatGroup *group, const QlogStatOverdue *overdue)
 {
-	const char *option = remedy_limiting_option(group, overdue);
+	const char *option = remedies_limiting_option(group, overdue);
 
 	if (health->queue->flags & QC_QUEUE_NO_POP)
 		return psprintf("Pops are paused. %s", qlog_remedy_resume(health, "pop"));

@@ -16,7 +16,7 @@
 
 #include "pg/base/report.h"
 #include "pg/log/append.h"
-#include "pg/shared/refusals.h"
+#include "pg/shared/overflows.h"
 #include "pg/shared/shmem.h"
 #include "pg/xact/parts.h"
 #include "pg/xact/stage_finish.h"
@@ -216,7 +216,7 @@ max_bytes_measure(const QlogTarget *target, Tally *tally)
 		return max_bytes_measure(target, tally);
 	}
 
-	qlog_refusals_count(target->queue, subtotal.bytes);
+	qlog_overflows_count(target->queue, subtotal.bytes);
 
 	/*
 	 * Refuse the push. A trigger may catch this error and push again for each row. So first cache

@@ -1,5 +1,5 @@
 /*
- * refusals.h
+ * overflows.h
  *		The pushes in a row that the option max_bytes has refused.
  *
  * A queue can refuse every push well below its limit, if its messages are large. So the size of
@@ -9,26 +9,26 @@
  * outdates the refusals. The table is small and not stored: if a thousand queues are full, those
  * whose last refusal is oldest are forgotten.
  */
-#ifndef QLOG_SHARED_REFUSALS_H
-#define QLOG_SHARED_REFUSALS_H
+#ifndef QLOG_SHARED_OVERFLOWS_H
+#define QLOG_SHARED_OVERFLOWS_H
 
 #include "postgres.h"
 
 /* The refusals of one queue since its last accepted push. */
-typedef struct QlogRefusals
+typedef struct QlogOverflows
 {
 	uint64		count;
 	uint64		bytes;			/* the least room that the last one needed */
 	int64		last_at;		/* monotonic */
-} QlogRefusals;
+} QlogOverflows;
 
-extern Size qlog_refusals_size(void);
-extern void qlog_refusals_init(void *block, bool fresh);
+extern Size qlog_overflows_size(void);
+extern void qlog_overflows_init(void *block, bool fresh);
 
 /* Count a refused push that needed at least so many bytes. Takes the state lock in shared mode. */
-extern void qlog_refusals_count(uint64 queue, uint64 bytes);
+extern void qlog_overflows_count(uint64 queue, uint64 bytes);
 
 /* Return the refusals of a queue. Takes the state lock in shared mode if it has ever had some. */
-extern QlogRefusals qlog_refusals_of(uint64 queue);
+extern QlogOverflows qlog_overflows_of(uint64 queue);
 
-#endif							/* QLOG_SHARED_REFUSALS_H */
+#endif							/* QLOG_SHARED_OVERFLOWS_H */

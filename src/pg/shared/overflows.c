@@ -1,8 +1,8 @@
 /*
- * refusals.c
- *		The table of the queues that have refused pushes (refusals.h).
+ * overflows.c
+ *		The table of the queues that have refused pushes (overflows.h).
  */
-#include "pg/shared/refusals.h"
+#include "pg/shared/overflows.h"
 
 #include "storage/spin.h"
 
@@ -13,30 +13,30 @@
 #define WAYS	8				/* slots of a set */
 
 /* A place in the table. */
-typedef struct RefusalSlot
+typedef struct OverflowSlot
 {
 	uint64		queue;			/* 0 = free */
 	uint64		pushed;			/* the queue's count of messages at these refusals */
-	QlogRefusals refusals;
-} RefusalSlot;
+	QlogOverflows overflows;
+} OverflowSlot;
 
 /* The shared table. */
-typedef struct RefusalTable
+typedef struct OverflowTable
 {
 	slock_t		mutex;
-	RefusalSlot slots[SETS][WAYS];
-} RefusalTable;
+	OverflowSlot slots[SETS][WAYS];
+} OverflowTable;
 
-static RefusalTable *table;
+static OverflowTable *table;
 
 Size
-qlog_refusals_size(void)
+qlog_overflows_size(void)
 {
-	return sizeof(RefusalTable);
+	return sizeof(OverflowTable);
 }
 
 void
-qlog_refusals_init(void *block, bool fresh)
+qlog_overflows_init(void *block, bool fresh)
 {
 	table = block;
 	if (!fresh)
@@ -46,17 +46,17 @@ qlog_refusals_init(void *block, bool fresh)
 }
 
 /* Return the queue's slot, or else the one of its set that was unused for longest. The caller holds the mutex. */
-static RefusalSlot *
-refusals_slot(uint64 queue)
+static OverflowSlot *
+overflows_slot(uint64 queue)
 {
-	RefusalSlot *set = table->slots[queue % SETS];
-	RefusalSlot *oldest = set;
+	OverflowSlot *set = table->slots[queue % SETS];
+	OverflowSlot *oldest = set;
 
-	for (RefusalSlot *slot = set; slot < set + WAYS; slot++)
+	for (OverflowSlot *slot = set; slot < set + WAYS; slot++)
 	{
 		if (slot->queue == queue)
 			return slot;
-		if (slot->refusals.last_at < oldest->refusals.last_at)
+		if (slot->overflows.last_at < oldest->overflows.last_at)
 			oldest = slot;
 	}
 	return oldest;
@@ -64,7 +64,7 @@ refusals_slot(uint64 queue)
 
 /* Return how many messages a queue has accepted, or 0 if it is gone. */
 static uint64
-refusals_pushed(uint64 id)
+overflows_pushed(uint64 id)
 {
 	const QcQueue *queue;
 	uint64		pushed;
@@ -77,31 +77,31 @@ refusals_pushed(uint64 id)
 }
 
 void
-qlog_refusals_count(uint64 queue, uint64 bytes)
+qlog_overflows_count(uint64 queue, uint64 bytes)
 {
-	uint64		pushed = refusals_pushed(queue);
+	uint64		pushed = overflows_pushed(queue);
 	int64		now = qlog_monotonic();
-	RefusalSlot *slot;
+	OverflowSlot *slot;
 
 	SpinLockAcquire(&table->mutex);
-	slot = refusals_slot(queue);
+	slot = overflows_slot(queue);
 	if (slot->queue != queue || slot->pushed != pushed)
-		*slot = (RefusalSlot) {.queue = queue, .pushed = pushed};
-	slot->refusals.last_at = now;
-	slot->refusals.count++;
-	slot->refusals.bytes = bytes;
+		*slot = (OverflowSlot) {.queue = queue, .pushed = pushed};
+	slot->overflows.last_at = now;
+	slot->overflows.count++;
+	slot->overflows.bytes = bytes;
 	SpinLockRelease(&table->mutex);
 }
 
-QlogRefusals
-qlog_refusals_of(uint64 queue)
+QlogOverflows
+qlog_overflows_of(uint64 queue)
 {
-	RefusalSlot slot;
+	OverflowSlot slot;
 
 	SpinLockAcquire(&table->mutex);
-	slot = *refusals_slot(queue);
+	slot = *overflows_slot(queue);
 	SpinLockRelease(&table->mutex);
-	if (slot.queue != queue || slot.pushed != refusals_pushed(queue))
-		return (QlogRefusals) {0};
-	return slot.refusals;
+	if (slot.queue != queue || slot.pushed != overflows_pushed(queue))
+		return (QlogOverflows) {0};
+	return slot.overflows;
 }
