@@ -7,6 +7,7 @@
  */
 #include "pg/health/lease_findings.h"
 
+#include "access/xlog.h"
 #include "miscadmin.h"
 #include "utils/timestamp.h"
 
@@ -40,7 +41,10 @@ lease_idle_allowed(const Health *health, const QcLease *lease)
 static bool
 lease_is_long_uncommitted(const Health *health, const QcLease *lease)
 {
-	return lease->owner != 0 && qlog_health_age(health, lease->leased_at) >= lease_idle_allowed(health, lease);
+	/* On a standby, the owner of a lease is no session of this server. */
+	if (lease->owner == 0 || RecoveryInProgress())
+		return false;
+	return qlog_health_age(health, lease->leased_at) >= lease_idle_allowed(health, lease);
 }
 
 /* Return the microseconds for which a session has been idle in its transaction, or -1 if it is not. */
