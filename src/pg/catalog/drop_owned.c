@@ -15,7 +15,6 @@
 #include "pg/catalog/list.h"
 #include "pg/catalog/namelock.h"
 #include "pg/catalog/tasks_follow.h"
-#include "pg/catalog/ticks.h"
 #include "pg/log/audit.h"
 #include "pg/shared/gate.h"
 
@@ -70,7 +69,6 @@ owned_drop_or_revoke(QlogListed *listed, Oid role, Oid new_owner)
 		qlog_lock_queue(&listed->queue);
 		qlog_drop_queue(&listed->queue, listed->name);
 		qlog_tasks_drop_queue(listed->name);
-		qlog_ticks_drop_queue(listed->name);
 		qlog_audit_drop(listed->queue.id);
 		return;
 	}

@@ -15,7 +15,6 @@
 #include "pg/catalog/options.h"
 #include "pg/catalog/pgmq_table.h"
 #include "pg/catalog/tasks_follow.h"
-#include "pg/catalog/ticks.h"
 #include "pg/jobs/follow.h"
 #include "pg/log/audit.h"
 #include "pg/shared/gate.h"
@@ -112,7 +111,6 @@ queue_drop(PG_FUNCTION_ARGS)
 	qlog_drop_queue(&queue, name);
 	qlog_jobs_follow_queue(queue.id, name);
 	qlog_tasks_drop_queue(name);
-	qlog_ticks_drop_queue(name);
 	qlog_audit_drop(queue.id);
 	PG_RETURN_BOOL(true);
 }

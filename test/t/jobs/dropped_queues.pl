@@ -149,25 +149,6 @@ subtest 'a subscriber' => sub {
 	ok($node->poll_query_until('green', $names, 'dropped here'), 'and the subscriber follows');
 	in_db('green', 'drop subscription green');
 };
-
-subtest 'the ticks of runners' => sub {
-	my $ticks = q{select string_agg(queue || '/' || schedule, ' ' order by queue, schedule) from qlog_ticks};
-
-	make_database('ticks');
-	in_db(
-		'ticks', q{create role app; grant create on database ticks to app; select queue_create('a'), queue_create('ab');
-		insert into qlog_ticks (queue, schedule, tick) values ('a', 'idle', now()), ('ab', 'idle', now());
-		set role app; select queue_create('owned');
-		insert into qlog_ticks (queue, schedule, tick) values ('a', 'busy', now()), ('a', 'other', now()), ('owned', 'x', now())});
-	is(in_db('ticks', "do \$\$ begin perform queue_drop('a'); rollback; end \$\$; $ticks"),
-		'a/busy a/idle a/other ab/idle owned/x', 'a drop that is rolled back keeps them');
-	my $runner = $node->background_psql('ticks');
-	$runner->query_safe(q{begin; update qlog_ticks set tick = now() where schedule = 'busy'});
-	in_db('ticks', q{select queue_drop('a'); drop owned by app});
-	$runner->query_safe('commit');
-	$runner->quit;
-	is(in_db('ticks', $ticks), 'a/busy ab/idle', 'a drop deletes those of all roles, and waits for no runner');
-};
 $node->stop;
 
 done_testing();
