@@ -299,6 +299,19 @@ runTests(
       assert.deepEqual(outcomes, ['retry', 'dead']);
     },
 
+    async 'each push of a Producer has the trace of its own caller'(queue) {
+      const producer = new qlog.Producer();
+      const ids = await Promise.all([1, 2].map((n) => inRequest(() => producer.push(queue, n))));
+      await producer.close();
+      const sends = named(`send ${queue}`);
+      assert.deepEqual(sends.map(pathOf), Array(2).fill(['request', `send ${queue}`]));
+      for (const [index, span] of sends.entries()) {
+        const carriesSpan = ({ traceparent }) => traceparent.includes(idOf(span));
+        await assertPushed(db, queue, { messageId: ids[index], headers: carriesSpan });
+        assert.ok(!spans.some((each) => parentOf(each) === span));
+      }
+    },
+
     async 'each run can begin a trace'(queue) {
       instrument({ conventions: '1.5', traceEachRun: true });
       await push(db, queue, 1);

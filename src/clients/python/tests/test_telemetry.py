@@ -11,7 +11,9 @@ import flavors
 import psycopg
 import pytest
 from qlog_pg import (
+    AsyncProducer,
     Handler,
+    Producer,
     Reject,
     Snooze,
     flow_open,
@@ -379,6 +381,22 @@ class TestPushes(Watched):
             {"baggage": "mine", "traceparent": mock.ANY},
             {"n": 1, "baggage": "user=7", "traceparent": mock.ANY},
         ]
+
+    def test_each_push_of_a_producer_has_the_trace_of_its_own_caller(self):
+        async def request(producer, n):
+            with self.request("request"):
+                await producer.push(self.queue, n)
+
+        async def main():
+            async with AsyncProducer() as producer:
+                await asyncio.gather(request(producer, 1), request(producer, 2))
+
+        asyncio.run(main())
+        with Producer() as producer, self.request("request"):
+            producer.push(self.queue, 3)
+        assert self.paths() == ["request"] * 3 + ["request > send"] * 3
+        parents = [json.loads(text)["traceparent"].split("-")[2] for text in self.headers()]
+        assert parents == [f"{span.context.span_id:016x}" for span in self.spans("send")]
 
     def test_asynchronous_and_binary_pushes(self):
         async def main():

@@ -28,7 +28,8 @@ const AS_TEXT = { getTypeParser: () => (/** @type {string} */ text) => text };
 function refuseNativeClient() {
   if (new pg.Client().connection) return;
   throw new Error(
-    'a runner needs the JavaScript client of pg, not pg-native; unset NODE_PG_FORCE_NATIVE, ' +
+    'a runner or a Producer needs the JavaScript client of pg, not pg-native; ' +
+      'unset NODE_PG_FORCE_NATIVE, ' +
       "and use require('pg').native for the application's own connections",
   );
 }

@@ -10,7 +10,7 @@
  * @typedef {object} Statement
  * @property {string} sql
  * @property {string} [name]
- * @property {(string | null)[]} [values]
+ * @property {(string | Buffer | null)[]} [values]
  * @property {(sql: string) => string} [qualify] Puts the schemas into sql, when that is prepared.
  */
 
@@ -27,20 +27,32 @@ const DROPS_PREPARED = /^(?:DEALLOCATE|DISCARD ALL)/;
 const EXECUTE = Buffer.from('E\0\0\0\x09\0\0\0\0\0'); // the unnamed portal, for all its rows
 
 /**
- * Returns the messages Bind and Execute, with all values as text. pg would take two buffers, which
- * cannot be kept for the next job.
+ * Returns the part of Bind that says which values are binary. Without any formats, none is.
+ * @param {(string | Buffer | null)[]} values Fewer than 128, so that their count is one byte.
+ */
+function formatsOf(values) {
+  if (!values.some(Buffer.isBuffer)) return '\0\0';
+  const formats = values.map((value) => (Buffer.isBuffer(value) ? '\0\x01' : '\0\0'));
+  return `\0${String.fromCharCode(values.length)}${formats.join('')}`;
+}
+
+/**
+ * Returns the messages Bind and Execute, with all values but Buffers as text. pg would take two
+ * buffers, which cannot be kept for the next job.
  * @param {string} name
- * @param {(string | null)[]} values
+ * @param {(string | Buffer | null)[]} values
  */
 function encodeCall(name, values) {
-  const head = `B\0\0\0\0\0${name}\0\0\0`; // the length, no portal, the name, and no formats
+  const head = `B\0\0\0\0\0${name}\0${formatsOf(values)}`; // It has no length yet, and no portal.
   let size = head.length + 4; // The values are counted before, and the formats of results after.
   for (const value of values) size += 4 + Buffer.byteLength(value ?? '');
   const buffer = Buffer.allocUnsafe(size + EXECUTE.length);
   let offset = buffer.writeInt16BE(values.length, buffer.write(head));
   for (const value of values) {
-    const length = value === null ? 0 : buffer.write(value, offset + 4);
-    offset = buffer.writeInt32BE(value === null ? -1 : length, offset) + length;
+    const start = offset + 4;
+    const length =
+      typeof value === 'string' ? buffer.write(value, start) : value?.copy(buffer, start);
+    offset = buffer.writeInt32BE(length ?? -1, offset) + (length ?? 0);
   }
   buffer.set(EXECUTE, buffer.writeInt16BE(0, offset));
   buffer.writeInt32BE(size - 1, 1);

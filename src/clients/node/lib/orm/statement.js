@@ -7,8 +7,8 @@ const { arrayText } = require('../db/sql_text');
  * The caller's client or transaction, whatever its library.
  * @typedef {object} Caller
  * @property {object} key Is the same for the transactions of one database, if the ORM shows that.
- * @property {(pieces: string[], values: unknown[]) => Promise<any>} run Runs a statement, whose
- *   values belong between the pieces of its text.
+ * @property {(pieces: string[], values: unknown[], prepare?: boolean) => Promise<any>} run Runs a
+ *   statement, whose values belong between the pieces of its text. Only pg can prepare it.
  */
 
 /**

@@ -1,7 +1,7 @@
 // What the package's types must accept and refuse.
 // test/lint/checkers.sh compiles this, and nothing runs it.
 import { Client, Pool } from 'pg';
-import { Reject, Snooze, Worker, assertPushed, push, pushBatch } from '../..';
+import { Producer, Reject, Snooze, Worker, assertPushed, push, pushBatch } from '../..';
 
 export async function use(client: Client, pool: Pool): Promise<string[]> {
   const worker = new Worker<{ id: number }>(
@@ -26,5 +26,10 @@ export async function use(client: Client, pool: Pool): Promise<string[]> {
     partition: (name) => name.startsWith('a'),
     count: 1,
   });
+  const producer = new Producer([{ host: 'a' }], { maxBytes: 1000, lockTimeout: null });
+  await push(client, 'mail', await producer.push('mail', 1, { dedupId: 1 }), { prepare: true });
+  // @ts-expect-error: a Producer cannot push into a flow
+  await producer.push('mail', 1, { flow: 'f' });
+  await producer.close();
   return pushBatch(client, 'mail', [1, 2], { dedupIds: ['a', null] });
 }

@@ -43,6 +43,11 @@ def checked(result: Any, encoding: str) -> Any:
     return result
 
 
+def last_result(pgconn: Any) -> Any:
+    """Return a generator for psycopg's wait(), which flushes what was sent and reads the reply."""
+    return checked((yield from generators.execute(pgconn))[-1], "utf-8")
+
+
 class _Watched:
     """What both kinds of connection below share.
 

@@ -23,6 +23,7 @@ PATHS = {
     "producer": "push push_async push_batch push_batch_async",
     "runner": "Runner",
     "schedule": "Schedule",
+    "shared_producer": "Producer AsyncProducer OutcomeUnknown ProducerFull",
     "steering": "DeadLetter QueueCounts dead_letters dead_letters_async ensure_queue "
     "ensure_queue_async job_cancel job_cancel_async job_reschedule job_reschedule_async "
     "pause_queue pause_queue_async queue_counts queue_counts_async redrive redrive_async "
