@@ -27,6 +27,7 @@ import neighbours
 import outcomes
 import pages
 import pgmq_long
+import producers
 import retention
 import scaling
 import shapes
@@ -43,13 +44,14 @@ from systems import has_redis
 
 DEFAULT = [costs.case_overhead, calls.case_calls, calls.case_single_pushes,
            handlers.case_worker_handlers, handlers.case_many_handlers, handlers.case_handler_troubles,
-           workers.case_workers, workers.case_worker_keys, workers.case_python_workers, stream.case_python_stream, stream.case_python_snapshot,
+           workers.case_workers, workers.case_worker_keys, workers.case_python_workers, workers.case_python_rows,
+           stream.case_python_stream, stream.case_python_snapshot,
            acks.case_worker_acks, shapes.case_push, shapes.case_variants, shapes.case_pop, shapes.case_layouts, shapes.case_standby, shapes.case_pgmq,
            outcomes.case_worker_outcomes, outcomes.case_worker_flows, steps.case_worker_steps, timelines.case_picture, timelines.case_steady,
            ceilings.case_ceilings, pgmq_long.case_pgmq_long, keys.case_keys, tenants.case_tenants, bulk.case_bulk,
            bystander.case_beside_fan_out, bystander.case_beside_herd, celery_brokers.case_celery, celery_brokers.case_celery_countdowns]
 OPTIONAL = [scaling.case_report, costs.case_costs, holds.case_holds, neighbours.case_neighbours, table.case_scan, table.case_by_id, pages.case_pages,
-            brokers.case_brokers, dumps.case_dumps,
+            brokers.case_brokers, producers.case_producers, dumps.case_dumps,
             start.case_start_partitions, start.case_start_logs, crowds.case_crowds, workers.case_worker_memory,
             waiting.case_waiting, footprint.case_footprint, light_load.case_light_load,
             retention.case_retention, console.case_console, outcomes.case_job_status, outcomes.case_job_growth, outcomes.case_worker_expiry]

@@ -5,7 +5,7 @@ import amqp from 'amqplib';
 import Redis from 'ioredis';
 import nats from 'nats';
 import pg from 'pg';
-import { push, pushBatch } from 'qlog-pg';
+import { Producer, Runner, push, pushBatch } from 'qlog-pg';
 
 /**
  * @typedef {{ batch: number, lanes: number }} Shape
@@ -17,10 +17,17 @@ import { push, pushBatch } from 'qlog-pg';
  *   Ends when the server has synced the messages.
  * @property {(queue: string, shape: Shape, take: Function) => Promise<Function>} consume
  *   Passes each payload to `take` and acknowledges it, until the returned function is called.
+ * @property {(queue: string, payload: object) => Promise<unknown>} [pushShared]
+ *   Pushes on one connection for all lanes, if `push` does not.
+ * @property {(queue: string, take: Function) => Promise<Function>} [consumeAhead]
+ *   Takes the place of `consume` with the shape AHEAD.
  */
 
 const HOST = '127.0.0.1';
 export const LANES_MAX = 16;
+
+/** A consumer of this shape holds as many messages as a Runner pops ahead. */
+export const AHEAD = { batch: 1000, lanes: 2 };
 
 export const inLanes = (length, work) => Promise.all(Array.from({ length }, (_, n) => work(n)));
 
@@ -46,6 +53,7 @@ async function connectQlog(port) {
   const producers = await inLanes(LANES_MAX, connect);
   const consumers = await inLanes(LANES_MAX, connect);
   const [admin] = producers;
+  const shared = new Producer({ host: HOST, port });
   const found = await admin.query("SELECT extversion FROM pg_extension WHERE extname = 'qlog'");
   const text = "CALL queue_next($1::text, lease_id => $2::bigint, batch => $3::int, wait => '100 ms')";
   return {
@@ -64,6 +72,16 @@ async function connectQlog(port) {
         leases[lane] = row.lease_id;
         for (const message of row.messages) take(message.payload);
       });
+    },
+    pushShared: (queue, payload) => shared.push(queue, payload),
+    async consumeAhead(queue, take) {
+      const handlers = { [queue]: ({ payload }) => take(payload) };
+      const runner = new Runner({ host: HOST, port }, handlers, { concurrency: LANES_MAX });
+      const running = runner.run();
+      return () => {
+        runner.stop();
+        return running;
+      };
     },
   };
 }

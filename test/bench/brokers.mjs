@@ -3,14 +3,12 @@
 import assert from 'node:assert/strict';
 import { json } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CLIENTS, LANES_MAX, inLanes } from './broker_clients.mjs';
+import { AHEAD, CLIENTS, LANES_MAX, inLanes } from './broker_clients.mjs';
 
 // A lane has one call under way at a time.
-const SHAPES = [
-  { batch: 1, lanes: 1 },
-  { batch: 1, lanes: LANES_MAX },
-  { batch: 100, lanes: 4 },
-];
+const MANY_SINGLES = { batch: 1, lanes: LANES_MAX };
+const BATCHES = { batch: 100, lanes: 4 };
+const SHAPES = [{ batch: 1, lanes: 1 }, MANY_SINGLES, BATCHES];
 const STEADY_RATE = 500; // messages a second, while the latency is measured
 
 const [name, port, seconds] = process.argv.slice(2);
@@ -29,12 +27,12 @@ async function inNewQueue(work) {
   return result;
 }
 
-async function measurePushes(queue, { batch, lanes }, ms) {
+async function measurePushes(queue, { batch, lanes }, ms, push = system.push) {
   const began = performance.now();
   let count = 0;
   await inLanes(lanes, async (lane) => {
     while (performance.now() - began < ms) {
-      await system.push(queue, lane, Array.from({ length: batch }, nextPayload));
+      await push(queue, lane, Array.from({ length: batch }, nextPayload));
       count += batch;
     }
   });
@@ -46,13 +44,17 @@ async function measurePops(queue, shape, backlog, ms) {
   let count = 0;
   let first = Infinity;
   let last = 0;
-  const stop = await system.consume(queue, shape, () => {
+  const take = () => {
     count++;
     last = performance.now();
     first = Math.min(first, last);
-  });
+  };
+  const hasOwnWay = shape === AHEAD && system.consumeAhead;
+  const stop = await (hasOwnWay ? system.consumeAhead(queue, take) : system.consume(queue, shape, take));
   while (count < backlog && performance.now() - first < ms) await sleep(10);
-  const rate = (1000 * (count - shape.batch)) / (last - first);
+  // The first batch has come before the time began. Most consumers that work ahead get a stream.
+  const timed = shape === AHEAD ? count : count - shape.batch;
+  const rate = (1000 * timed) / (last - first);
   await stop();
   return rate;
 }
@@ -67,6 +69,16 @@ async function measureRates(ms) {
       rates[`pop and ack ${label}`] = await measurePops(queue, shape, count, ms);
     });
   }
+
+  // The brokers' clients share one connection in any case.
+  const pushShared = (queue, _, [payload]) => system.pushShared(queue, payload);
+  rates[`push 1, ${LANES_MAX} at once, on one connection`] = system.pushShared
+    ? (await inNewQueue((queue) => measurePushes(queue, MANY_SINGLES, ms, pushShared))).rate
+    : rates[`push 1, ${LANES_MAX} at once`];
+  rates['pop and ack, holding up to 2,000'] = await inNewQueue(async (queue) => {
+    const { count } = await measurePushes(queue, BATCHES, ms);
+    return measurePops(queue, AHEAD, count, ms);
+  });
   return rates;
 }
 
@@ -88,7 +100,7 @@ async function pushSteadily(queue, total) {
 }
 
 async function measureWaits(queue) {
-  const total = 3 * Number(seconds) * STEADY_RATE;
+  const total = 2 * Number(seconds) * STEADY_RATE;
   const waits = [];
   const take = ({ sentAt }) => waits.push(performance.now() - sentAt);
   const stop = await system.consume(queue, { batch: 10, lanes: 4 }, take);
@@ -103,7 +115,7 @@ async function measureWaits(queue) {
   return { 'median latency': quantile(0.5), 'p99 latency': quantile(0.99) };
 }
 
-await measureRates(250 * Number(seconds)); // Warms up.
+await measureRates(125 * Number(seconds)); // Warms up.
 const rates = await measureRates(1000 * Number(seconds));
 const waits = await inNewQueue(measureWaits);
 process.stdout.write(JSON.stringify({ version: system.version, rates, waits }), () => process.exit());

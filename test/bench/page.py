@@ -17,6 +17,7 @@ import bulk
 import dumps
 from chart import Panel, bars, linear_ticks, lines
 from measure import RESULTS
+from producers import CALLERS
 from stream import HANDLERS
 
 TOP = Path(__file__).resolve().parents[2]
@@ -44,6 +45,10 @@ INTERFACE = [*((f"`send`, {label}", f"push {n}", "interface", "pgmq", "pgmq") fo
 JOBS = [("does nothing, 24 handlers", "job: nothing"), ("inserts a row, 24 handlers", "job: row"), ("the same with `atomic: false`", "job: loose"),
         ("the same with a batch handler", "job: rows"), ("waits 20 ms, 100 handlers", "job: wait")]
 JOB_PEERS = {"graphile": "graphile-worker", "graphile, batching": "graphile-worker with batching", "bullmq": "BullMQ", "pg-boss": "pg-boss"}
+
+# The label of a runner, its side, and that of the bare loop of its kind.
+PYTHON_RUNNERS = [("`Runner`", "threads", "loop"), ("`AsyncRunner`", "asyncio", "asyncio loop")]
+PRODUCERS = {"Node.js": "Node.js", "threads": "Python's threads", "asyncio": "asyncio"}
 
 HANDLER_JOBS = [("a transaction for each job", "handler: row"), ("batches of 50", "handler: rows")]
 HANDLER_WAITS = {"running": "a worker is running", "none": "no worker is running"}
@@ -207,6 +212,22 @@ def brokers_block() -> str:
     return f"{table(head, rows)}\n\n{origin('brokers')}"
 
 
+def producers_block() -> str:
+    peers = {"push": "`push`", "best Redis": "Redis", "table": "a table"}
+    comparisons = {f"{label}, {n} at once": f"producer: {name}, {n}" for name, label in PRODUCERS.items() for n in CALLERS}
+    rows = ([label, rate(at, "Producer"), *(against(at, "Producer", peer) for peer in peers)]
+            for label, at in comparisons.items())
+    head = ["callers", "messages a second", *(f"vs. {peer}" for peer in peers.values())]
+    return f"{table(head, rows)}\n\n{origin('producers')}"
+
+
+def python_rows_block() -> str:
+    at = "job: Python row"
+    rows = ([f"inserts a row, {label}", rate(at, side), against(at, side, loop)] for label, side, loop in PYTHON_RUNNERS)
+    head = ["each job, in Python", "jobs a second", "vs. a loop of the same kind that only inserts and commits"]
+    return f"{table(head, rows)}\n\n{origin('python_rows')}"
+
+
 def dumps_block() -> str:
     head = [f"{RESULTS['dumped messages']:,} messages", "dump, s", "restore, s", "a neighbour's longest push and pop, ms"]
     figures = ("dump s", "restore s", "longest pop ms")
@@ -244,10 +265,9 @@ def job_blocks() -> dict[str, str]:
                        f"BullMQ {setup['bullmq']} and pg-boss {setup['pg-boss']}."),
         "jobs": table(["each job, in Node.js", "jobs a second", *(f"vs. {peer}" for peer in JOB_PEERS.values())],
                       ([label, rate(at, "qlog"), *(against(at, "qlog", peer) for peer in JOB_PEERS)] for label, at in JOBS)),
-        "python": table(["each job, in Python", "jobs a second", "vs. Celery", "vs. a loop that only inserts and commits"],
-                        ([f"{job}, {label}", rate(at, side), against(at, side, "celery"), against(at, side, "loop")]
-                         for job, at in (("does nothing", python), ("inserts a row", "job: Python row"))
-                         for label, side in (("`Runner`", "threads"), ("`AsyncRunner`", "asyncio")))),
+        "python": table(["each job, in Python", "jobs a second", "vs. Celery"],
+                        ([f"does nothing, {label}", rate(python, side), against(python, side, "celery")]
+                         for label, side, _ in PYTHON_RUNNERS)),
         "latency": table(["worker", "median from COMMIT to the handler, ms", "p99, ms", "connections for 100 waiting jobs"],
                          ([JOB_PEERS.get(side, side), rounded(times["median"]), rounded(times["p99"]), str(connections[side])]
                           for side, times in RESULTS["latency"].items()))}
@@ -365,6 +385,10 @@ def main(directory: str) -> None:
             texts["bulk"] = bulk_block()
         if "brokers" in SETUPS:
             texts["brokers"] = brokers_block()
+        if "producers" in SETUPS:
+            texts["producers"] = producers_block()
+        if "python_rows" in SETUPS:
+            texts["python_rows"] = python_rows_block()
         if "dumps" in SETUPS:
             texts["dumps"] = dumps_block()
         if "tenants" in RESULTS:

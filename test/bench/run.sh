@@ -12,8 +12,8 @@
 #   QLOG_PGQUE_SQL     the path of PgQue's sql/pgque.sql
 #   QLOG_NODE          the program Node.js (node); pg-boss takes part from Node.js 22 on
 #   QLOG_OLD_PYTHON    the folder of an earlier Python package, to compare with
-#   QLOG_BROKERS       for the case "brokers", a PATH with nats-server 2.10 or later, rabbitmq-server, epmd and redis-server
-#                      (get_brokers.sh fetches them)
+#   QLOG_BROKERS       for the cases "brokers" and "producers", a PATH with nats-server 2.10 or later, rabbitmq-server,
+#                      epmd and redis-server (get_brokers.sh fetches them)
 #   MINUTES            the limit of the whole run (100)
 #   SECS, REPS         the length and number of the runs behind a figure (3, 3)
 #   STEADY_SECS        the length of the case "steady" (600)
@@ -64,7 +64,7 @@ if [[ $cases != *worker* && ($cases == *calls* || $cases == *single_pushes* || $
   npm install --silent --no-audit --ignore-scripts --install-links --prefix "$private" pg@8 "$top/src/clients/node" && chmod -R a+rX "$private" || exit 1
 fi
 
-if [[ $cases == *brokers* ]]; then
+if [[ $cases == *brokers* || $cases == *producers* ]]; then
   [ -n "${QLOG_BROKERS:-}" ] || ./get_brokers.sh "$private/brokers" || exit 1
   command -v npm >/dev/null || ../lib/deps.sh only npm || exit 1
   npm install --silent --no-audit --ignore-scripts --install-links --prefix "$private" \

@@ -12,6 +12,7 @@ import uuid
 from measure import doc
 
 INSERT = "INSERT INTO done VALUES (%s)"
+POOL_SIZE = 10  # of a runner
 
 
 def celery(job, number):
@@ -57,6 +58,18 @@ def insert_and_commit():
             db.commit()
 
 
+async def insert_and_commit_in_tasks(count):
+    import psycopg
+
+    async def loop():
+        async with await psycopg.AsyncConnection.connect() as db:
+            while True:
+                await db.execute(INSERT, [1])
+                await db.commit()
+
+    await asyncio.gather(*(loop() for _ in range(count)))
+
+
 def qlog(system, job, handlers):
     import qlog_pg
 
@@ -73,7 +86,9 @@ def qlog(system, job, handlers):
 if sys.argv[1] == "celery":
     celery(sys.argv[2], int(sys.argv[3]))
 elif sys.argv[1] == "loop":
-    for _ in range(10):  # as many connections as a runner's pool has
+    for _ in range(POOL_SIZE):
         threading.Thread(target=insert_and_commit).start()
+elif sys.argv[1] == "asyncio loop":
+    asyncio.run(insert_and_commit_in_tasks(POOL_SIZE))
 else:
     qlog(sys.argv[1], sys.argv[2], int(sys.argv[3]))

@@ -88,7 +88,8 @@ def no_backlog(system: str, size: int) -> Iterator[Callable[[], int]]:
 Backlog = Callable[..., AbstractContextManager[Callable[[], int]]]
 NODE: dict[str, Backlog] = {"qlog": qlog_backlog, "graphile": graphile_backlog, "graphile, batching": graphile_backlog, "bullmq": redis_backlog,
                             "pg-boss": boss_backlog}
-PYTHON: dict[str, Backlog] = {"threads": qlog_backlog, "asyncio": qlog_backlog, "old": qlog_backlog, "celery": redis_backlog, "loop": no_backlog}
+PYTHON: dict[str, Backlog] = {"threads": qlog_backlog, "asyncio": qlog_backlog, "old": qlog_backlog, "celery": redis_backlog,
+                              "loop": no_backlog, "asyncio loop": no_backlog}
 
 
 def rate(name: str, system: str, job: str, handlers: int, size: int, **options: int) -> float:
@@ -150,10 +151,14 @@ def case_worker_keys() -> None:
 
 
 def case_python_workers() -> None:
-    """jobs a second in Python beside Celery, and beside a loop that only inserts and commits"""
-    psql("CREATE TABLE done (n int)")
+    """jobs a second in Python beside Celery"""
     compare("job: Python", "nothing", 24, {"threads": 40000, "asyncio": 40000, "old": 2000, "celery": 2000})
-    compare("job: Python row", "row", 10, {"threads": 8000, "asyncio": 8000, "loop": 100000})
+
+
+def case_python_rows() -> None:
+    """jobs that insert a row in Python, beside loops in threads and in asyncio that only insert and commit"""
+    psql("CREATE TABLE done (n int)")
+    compare("job: Python row", "row", 10, {"threads": 8000, "loop": 100000, "asyncio": 8000, "asyncio loop": 100000})
 
 
 def watch_memory(name: str, system: str) -> None:
