@@ -13,6 +13,7 @@
 #include "core/delivery/flight.h"
 
 #define RETRYING_MIN	20
+#define BALANCE_MIN		20		/* a start sets the balance to 0, so a few failures must not do */
 #define SAMPLES_MAX		8		/* messages whose age is read from the log */
 
 /* The retries of a group whose deliveries often fail. */
@@ -59,7 +60,8 @@ failure_copy_retries(uint64 id, const QlogStatGroup *row, Retries *retries)
 		group = qc_group_by_id(qlog_state, queue, row->id);
 
 	/* Dormant messages were postponed, as sleeping jobs are. The other waiting ones have failed. */
-	if (group != NULL && group->failure_balance > 0 && group->nwaiting >= (uint64) group->ndormant + RETRYING_MIN)
+	if (group != NULL && group->failure_balance >= BALANCE_MIN &&
+		group->nwaiting >= (uint64) group->ndormant + RETRYING_MIN)
 	{
 		retries->count = group->nwaiting - group->ndormant;
 		failure_take_samples(group, retries);

@@ -319,5 +319,14 @@ subtest 'limit_consumer_groups and limit_grants' => sub {
 	ended('limit_grants', 'with fewer grants');
 };
 
+subtest 'many_retries after a restart' => sub {
+	stage('{"retry_delay": "1 h"}');
+	push_many(251);
+	work(250, 'n % 10 = 5');
+	$node->restart;
+	work(1, 'true');
+	unlike(findings(), qr/many_retries/, 'one failure does not make the earlier occasional retries many');
+};
+
 $node->stop;
 done_testing();
