@@ -31,8 +31,10 @@ go_on(void *context)
 static QcMergedMake
 how(uint64_t active, size_t max_bytes)
 {
-	return (QcMergedMake) {.files = &hand.files, .log = 1, .first_file = 1, .active = active, .max_bytes = max_bytes,
+	QcMergedMake make = {.files = &hand.files, .log = 1, .first_file = 1, .active = active, .max_bytes = max_bytes,
 		.too_large = &too_large, .go_on = go_on};
+
+	return make;
 }
 
 static void
@@ -243,7 +245,8 @@ test_parts_join(void)
 	too_large = 0;
 	reads = sim_disk_count(hand.disk, SIM_OP_READ);
 	CHECK_U64(qc_merged_make(&make, &err), QC_OK);
-	CHECK_U64(sim_disk_count(hand.disk, SIM_OP_READ) - reads, 4 + 2);	/* their heads, and two listings */
+	CHECK_U64(sim_disk_count(hand.disk, SIM_OP_READ) - reads, 4 + 2);	/* their heads, and two
+																		 * listings */
 	thin_out(1, 16, 4);
 	CHECK_U64(prune(17), 4);
 	CHECK_U64(qc_merged_make(&make, &err), QC_OK);
@@ -266,7 +269,7 @@ test_crashes(void)
 		begin(4, MAX_BYTES);
 		thin_out(1, 4, 2);
 		qc_files_close(&hand.files);
-		sim_disk_reboot(hand.disk, SIM_KEEP_ALL, SIM_KEEP_ALL);	/* makes the handmade files durable */
+		sim_disk_reboot(hand.disk, SIM_KEEP_ALL, SIM_KEEP_ALL); /* makes the handmade files durable */
 		sim_disk_crash_at(hand.disk, sim_disk_steps(hand.disk) + 1 + point / 3, (SimPoint) (point % 3));
 		(void) qc_merged_prune(&make, &state, &err);
 		crashed = sim_disk_crashed(hand.disk);

@@ -65,8 +65,8 @@ prune_choose(const QcMergedMake *make, const QcPrune *prune, QcError *err)
 		return status;
 
 	/*
-	 * An index that ends before the oldest file is about to be removed. And since reclaim deletes a
-	 * file without records, an index over many files is not stale, which spares opening them.
+	 * An index that ends before the oldest file is about to be removed. And since reclaim deletes
+	 * a file without records, an index over many files is not stale, which spares opening them.
 	 */
 	if (round->to == 0 || round->to - round->from >= round->needed_from)
 	{
@@ -111,7 +111,10 @@ prune_collect(const QcMergedMake *make, QcPruneRound *round, QcError *err)
 	if (status != QC_NOTFOUND)
 		return status;
 
-	/* The new index would hide the records of a file whose .qidx cannot be read, so the old one stays. */
+	/*
+	 * The new index would hide the records of a file whose .qidx cannot be read, so the old one
+	 * stays.
+	 */
 	prune_next_index(round);
 	return QC_OK;
 }

@@ -20,7 +20,8 @@
 #include "core/read/merged_index.h"
 
 #define QC_PRUNE_RATIO	4
-#define QC_PRUNE_SLACK	120		/* cells that fit into one block, so that pruning them frees nothing */
+#define QC_PRUNE_SLACK	120		/* cells that fit into one block, so that pruning them frees
+								 * nothing */
 
 typedef struct QcPruneRound QcPruneRound;
 

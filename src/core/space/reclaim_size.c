@@ -48,7 +48,10 @@ qc_reclaim_count_bytes(QcReclaim *r, QcLogSeen *seen, const QcLogView *view, con
 		if (known->size == 0 && !r->hooks.go_on(r->hooks.context, "looking", i, n))
 			return QC_OK;
 
-		/* Until its first scan, the whole file counts as needed. The scan reports a file that cannot be opened. */
+		/*
+		 * Until its first scan, the whole file counts as needed. The scan reports a file that
+		 * cannot be opened.
+		 */
 		if (known->size == 0 && qc_files_size(r->cache->files, view->log, files[i], false, &known->size, NULL) == QC_OK)
 			known->live_bytes = known->size;
 		sum += known->size;

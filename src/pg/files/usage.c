@@ -77,7 +77,10 @@ usage_classify(UsageKey parent, const char *name, bool is_directory)
 		break;
 	}
 
-	/* The directory of a log keeps its number in its name, also when it is renamed for its removal. */
+	/*
+	 * The directory of a log keeps its number in its name, also when it is renamed for its
+	 * removal.
+	 */
 	if (is_directory && fnmatch("q[0-9]*", name, 0) == 0)
 		key.log = strtou64(name + 1, NULL, 10);
 	return key;

@@ -74,7 +74,10 @@ disk_put_row(ReturnSetInfo *result, const QlogUsage *usage)
 	if (database != NULL)
 		values[COLUMN_DATABASE] = CStringGetTextDatum(database);
 
-	/* The name of another database's queue is in that database's encoding, and no other view shows it. */
+	/*
+	 * The name of another database's queue is in that database's encoding, and no other view shows
+	 * it.
+	 */
 	nulls[COLUMN_QUEUE] = owner.database != MyDatabaseId;
 	if (owner.database == MyDatabaseId)
 		values[COLUMN_QUEUE] = PointerGetDatum(cstring_to_text_with_len(owner.name, owner.name_len));
