@@ -1040,8 +1040,9 @@ REVOKE ALL ON FUNCTION qlog_disk_usage() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION qlog_disk_usage() TO pg_monitor;
 CREATE VIEW qlog_disk_usage AS SELECT * FROM qlog_disk_usage();
 COMMENT ON VIEW qlog_disk_usage IS
-'Shows the disk space of all files in the directories of qlog, by kind of file and by queue.
-The sum of its bytes is what du counts. Only members of pg_monitor may read it.';
+'Shows the disk space of all files of qlog, by kind of file and by queue.
+The sum of its bytes is what du counts.
+Only members of pg_monitor may read it.';
 GRANT SELECT ON qlog_disk_usage TO pg_monitor;
 
 CREATE FUNCTION qlog_devices(OUT directory text, OUT shared_logs text[], OUT used_bytes bigint, OUT free_bytes bigint,

@@ -18,6 +18,7 @@ typedef enum PruneStep
 	PRUNE_WRITE
 } PruneStep;
 
+/* A round under way: the directory as it was listed, and the progress with the current index. */
 struct QcPruneRound
 {
 	QcMergedList list;

@@ -20,6 +20,7 @@
 static const char set_aside[] = "set aside";
 static const char temporary[] = "temporary";
 
+/* A pattern of names for fnmatch(), and the kind of the files that match it. */
 typedef struct UsageRule
 {
 	const char *pattern;
@@ -53,6 +54,7 @@ typedef struct UsageKey
 	const char *kind;			/* NULL while no name on the way has matched */
 } UsageKey;
 
+/* A walk under way. */
 typedef struct UsageWalk
 {
 	HTAB	   *sums;
