@@ -15,7 +15,12 @@ use QlogNode;
 use QlogWire;
 use Test::More;
 
-our @EXPORT = qw(hints_server as stage push_many findings hint_of alert_of steps_of follow states ended);
+our @EXPORT = qw(hints_server on_server as stage push_many produces_ok findings hint_of alert_of steps_of follow
+  spares_other harmless states ended);
+
+# The settings of a server that has standbys.
+our @PRIMARY = ('wal_level = replica', 'max_wal_senders = 4', 'wal_keep_size = 256MB',
+	'wal_retrieve_retry_interval = 100ms');
 
 # The staged queue, as an SQL literal. Its name needs quoting.
 our $QUEUE = q{'o''q'};
@@ -43,6 +48,18 @@ sub hints_server
 	return $node;
 }
 
+# Runs code in which the functions of this module ask another server, such as a standby.
+sub on_server
+{
+	my ($server, $code) = @_;
+	my $main = $node;
+
+	$node = $server;
+	my $result = $code->();
+	$node = $main;
+	return $result;
+}
+
 sub as
 {
 	my ($role, $sql) = @_;
@@ -68,6 +85,15 @@ sub push_many
 	my $arguments = join ', ', $QUEUE, 'to_json(n)', $more // ();
 
 	return as('app', "select count(queue_push($arguments)) from generate_series(1, $count) n");
+}
+
+# Passes if the producer can commit a row and a message.
+sub produces_ok
+{
+	my $work = "set role app; begin; insert into orders values (1); select queue_push($QUEUE, '0'); commit";
+	local $Test::Builder::Level = $Test::Builder::Level + 1;
+
+	return is($node->sqlstate($work), undef, "the producer's transaction commits");
 }
 
 # The codes of the staged queue's findings.
@@ -120,7 +146,7 @@ sub steps_of
 {
 	my ($text) = @_;
 
-	return $1 if $text =~ /\b((?:SELECT|UPDATE|DELETE) .* = '\w+')/;
+	return $1 if $text =~ /\b((?:SELECT|UPDATE|DELETE) .* = '[\w-]+')/;
 	return map { "select $_" } $text =~ /\b(\w+\((?:'[^']*'|[^()'])+\))/g;
 }
 
@@ -149,6 +175,30 @@ sub follow
 
 	is(bystander(), $before, 'it leaves the other queue alone');
 	return $output;
+}
+
+# Takes a step that a hint gives in words. The second queue must stay as it is.
+sub spares_other
+{
+	my ($what, $step) = @_;
+	my $before = bystander();
+	local $Test::Builder::Level = $Test::Builder::Level + 1;
+
+	$step->();
+	return is(bystander(), $before, "$what leaves the other queue alone");
+}
+
+# Likewise, but the staged queue's messages must stay as they are too.
+sub harmless
+{
+	my ($what, $step) = @_;
+	my $messages = "select count(*), sum(hashtext(concat(consumer_group, message_id, state, attempt, payload)))
+		from qlog_messages where queue = $QUEUE";
+	my @before = (bystander(), $node->sql($messages));
+	local $Test::Builder::Level = $Test::Builder::Level + 1;
+
+	$step->();
+	return is_deeply([ bystander(), $node->sql($messages) ], \@before, "$what leaves both queues alone");
 }
 
 # The messages of the staged queue by group and state, as in "ready 3, audit dead 1".

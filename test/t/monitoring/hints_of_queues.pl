@@ -11,12 +11,6 @@ use Test::More;
 my $node = hints_server("qlog.retention_naptime = '50ms'");
 my $q = $QlogHints::QUEUE;
 
-sub produces_ok
-{
-	return is($node->sqlstate("set role app; begin; insert into orders values (1); select queue_push($q, '0'); commit"),
-		undef, "the producer's transaction commits");
-}
-
 sub drain { return as('app', "select count(*) from queue_pop($q, 10000, '${\ ($_[0] // '')}', auto_ack => true)") }
 
 # Pops so many messages one by one. Those whose payload n meets the condition fail, and the others succeed.

@@ -1,5 +1,5 @@
 # The findings about the server and its limits: their hints are true and harmless, and they end with their causes.
-# At the end, each finding of the reference must be staged in one of these three tests, or be listed with its own test.
+# At the end, each finding of the reference must be staged in one of the tests hints_of_*.pl. The exceptions are listed.
 
 use strict;
 use warnings;
@@ -158,6 +158,44 @@ subtest 'damage' => sub {
 	ended('damage', 'with the repair');
 };
 
+subtest 'traces_dropped' => sub {
+	my $sweeper = q{from pg_stat_activity join qlog_stat_workers using (pid) where role = 'sweeper'};
+
+	# Pushes a burst while nobody stores the traces. Returns the numbers of its events and of those that were dropped.
+	my $burst = sub {
+		$node->poll_sql("select buffered_bytes = 0 and exists (select $sweeper) from qlog_stat_traces");
+
+		my ($events, $dropped) = split /\|/, $node->sql('select events, dropped from qlog_stat_traces');
+
+		$node->freeze($node->sql("select backend_type $sweeper"));
+		as('app', "select count(*) from queue_push_batch($q, array_fill('1'::text, array[20000]))") foreach 1, 2;
+
+		my $counts = $node->sql("select events - $events, dropped - $dropped from qlog_stat_traces");
+
+		$node->thaw;
+		return split /\|/, $counts;
+	};
+
+	stage('{"trace_every": 1}');
+	cmp_ok(($burst->())[1], '>', 0, 'a burst overflows the buffer');
+	like(hint_of('traces_dropped'), qr/^No message is affected\. .*may manage .*trace_every.* restarts/, 'the hint');
+	is($node->sql("select ready from qlog_stat_queues where queue = $q"), 40_000, 'no message is affected');
+
+	my $raise = "select queue_set($q, 'trace_every', '100')";
+
+	is($node->sqlstate("set role watcher; $raise"), '42501', 'the option needs more than pg_monitor');
+	harmless('raising it', sub { as('manager', $raise) });
+
+	my ($events, $dropped) = $burst->();
+
+	ok($events > 0 && $events < 4000, 'the same burst then records fewer events') or diag $events;
+	is($dropped, 0, 'and none is dropped');
+	like(hint_of('traces_dropped'), qr/lasts until the server restarts/, 'the finding lasts');
+	$node->restart;
+	ended('traces_dropped', 'with a restart');
+	produces_ok();
+};
+
 subtest 'server_down' => sub {
 	$node->sql('alter system set max_worker_processes = 0');
 	$node->restart;
@@ -170,26 +208,36 @@ subtest 'server_down' => sub {
 
 $node->stop;
 
-# These findings need a standby, a dump, a mount or much data, so they are staged in the tests of those subjects.
-my %staged_in = (
-	backups_fail => 'space/987_device_messages',
-	commit_waiting => 'citus/citus_mock',
-	copied_flows_held => 'jobs/640_flows_in_copies',
-	copies_need_memory => 'limits/memory_growth',
-	dump_incomplete => 'copies/exact_dump_gaps',
-	dump_keeps_files => 'copies/exact_dump_files',
-	follower_behind => 'replication/117_follower_kills',
-	jobs_held => 'jobs/recreated_queue',
-	restore_incomplete => 'copies/exact_restore_queues',
-	standby_lacks_queues => 'damage/986_swapped_logs',
-	traces_dropped => 'monitoring/170_traces');
-my $tests = "$ENV{TEST_INPUTS}/test/t";
-my $staged = join '', map { slurp_file("$tests/monitoring/hints_of_$_.pl") } qw(queues tasks server);
-my ($table) = slurp_file("$ENV{TEST_INPUTS}/doc/reference/server.md") =~ /^\| code \| means \|\n(.*?)\n\n/ms;
-my @codes = grep { $_ ne 'limit_' } map { /`(\w+)`/g } $table =~ /^\| ([^|]*) \|/mg;
+# Each finding is staged. These causes of a finding cannot be:
+# - dump_incomplete for the gap "time_limit" needs a dump that lasts for 24 hours.
+# - dump_incomplete for the gap "memory" needs a machine whose memory is used up, which would hit the other tests.
+# - commit_waiting for a worker of Citus needs a server with Citus. citus/citus_two_phase covers it there.
+#
+# These findings end only with time or with a restart:
+# - unread_removed ends a day after the removal.
+# - jobs_held, if one follows its advice to wait, ends after a day. jobs/recreated_queue simulates that day.
+# - traces_dropped, and dump_incomplete on a standby, end with a restart.
+my $staged = join '', map { slurp_file($_) } glob "$ENV{TEST_INPUTS}/test/t/monitoring/hints_of_*.pl";
+my $reference = slurp_file("$ENV{TEST_INPUTS}/doc/reference/server.md");
+
+# The names in the first column of the reference's table that has this head.
+sub names_in
+{
+	my ($head) = @_;
+	my ($table) = $reference =~ /^\Q$head\E\n(.*?)\n\n/ms;
+
+	return map { /`(\w+)`/g } $table =~ /^\| ([^|]*) \|/mg;
+}
+
+my @codes = grep { $_ ne 'limit_' } names_in('| code | means |');
+my @limits = map { "limit_$_" } names_in('| resource | at its limit |');
+
+# A test asks for one hint, or for several in a loop.
+my %is_staged = map { $_ => 1 } map { split ' ' } $staged =~ /hint_of\('(\w+)'/g,
+  $staged =~ /hint_of\(\$_\)[^;]*foreach qw\(([^)]*)\)/g;
 
 cmp_ok(scalar @codes, '>', 30, 'the reference lists the findings');
-is_deeply([ grep { $staged_in{$_} ? slurp_file("$tests/$staged_in{$_}.pl") !~ /'$_'/ : $staged !~ /hint_of\('$_'/ } @codes ],
-	[], 'each is staged');
+cmp_ok(scalar @limits, '>', 10, 'and the limits');
+is_deeply([ grep { !$is_staged{$_} } @codes, @limits ], [], 'each is staged');
 
 done_testing();
