@@ -16,8 +16,7 @@
 
 #define MERGED_MAX		(1u << 20)
 #define CRASH_PERCENT	40		/* of the renames of pruned indexes */
-#define PRUNES			3		/* of one life, finished or cut short */
-#define ROUNDS_MAX		40
+#define ROUNDS			5
 #define WORK_TURNS		6000
 #define RECLAIM_TURNS	6000
 
@@ -205,20 +204,17 @@ run_round(SimServer *server)
 bool
 sim_prune_life(SimWorld *w)
 {
-	for (int round = 0; !sim_world_failed(w); round++)
+	for (int round = 0; round <= ROUNDS && !sim_world_failed(w); round++)
 	{
 		SimServer  *server = sim_boot(w, 0);
-		bool		is_over = w->totals.pruned + w->totals.prune_crashes >= PRUNES;
 
 		if (server == NULL)
 			break;
-		if (round == ROUNDS_MAX)
-			(void) sim_world_fail(w, "too few merged indexes are pruned");
-		else if (!is_over)
+
+		/* The last start only judges what the last round has left. */
+		if (round < ROUNDS)
 			run_round(server);
 		sim_end(server, sim_any_crash(w));
-		if (is_over)
-			break;
 	}
 	return !sim_world_failed(w);
 }

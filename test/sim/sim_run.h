@@ -55,7 +55,7 @@ typedef enum SimDamage
 /* Damage to a directory after some work. */
 extern bool sim_damage(SimWorld *world, SimDamage kind);
 
-/* sim_index.c: work, crash and start again, until several merged indexes have been pruned. */
+/* sim_index.c: rounds in which files pile up, are merged and go, each ended by a crash. */
 extern bool sim_prune_life(SimWorld *w);
 
 #endif							/* SIM_RUN_H */

@@ -383,7 +383,7 @@ const SimScenario sim_scenarios[] = {
 	{"life-limits", "... and with limits of concurrency and rate", 8, limited, run_life, 0},
 	{"life-ordered", "... among commits that only the WAL makes durable", 8, ordered, run_life, 0},
 	{"life-reclaim", "... whose files go and are rewritten", 16, reclaimed, run_life, 0},
-	{"life-prune", "... whose merged indexes are pruned meanwhile", 4, pruned, run_prunes, 0},
+	{"life-prune", "... whose merged indexes are pruned meanwhile", 8, pruned, run_prunes, 0},
 	{"life-retained", "... that removes what is done", 16, retained, run_life, 0},
 	{"life-snapshot", "... that loses its checkpoint and begins with a snapshot", 16, snapshots, run_life, 0},
 	{"life-dump", "... whose logs a dump replays up to its cut", 16, dumps, run_life, 0},

@@ -39,7 +39,7 @@ static const QlogGapText texts[] = {
 	[QLOG_GAP_PRIVILEGE] = {
 		"privilege",
 		"The dumping role may not read the messages.",
-		"Give the role the privilege pop with queue_grant(), or make it a member of pg_read_all_data."
+		"The queue's owner can give the role the privilege pop with queue_grant(), or a superuser can make it a member of pg_read_all_data."
 	},
 	[QLOG_GAP_IMPORTED_SNAPSHOT] = {
 		"imported_snapshot",
@@ -49,7 +49,7 @@ static const QlogGapText texts[] = {
 	[QLOG_GAP_NO_CHECKPOINT] = {
 		"no_checkpoint_snapshot",
 		"qlog had no usable snapshot of its checkpoint.",
-		"Set qlog.snapshot_interval above 0, or call qlog_checkpoint(true) before the dump."
+		"Let a superuser set qlog.snapshot_interval above 0, or call qlog_checkpoint(true) before the dump."
 	},
 	[QLOG_GAP_OVERTAKEN] = {
 		"overtaken",

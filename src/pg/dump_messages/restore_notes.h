@@ -15,7 +15,7 @@
 
 #define QLOG_RESTORE_AGAIN_HINT \
 	"Remove the cause, and run pg_restore --data-only --schema=_qlog_dump_messages on a dump that has the messages. " \
-	"To do without them, delete only the row with this problem from _qlog_dump_messages.restores."
+	"To do without them, let the owner of the database delete only the row with this problem from _qlog_dump_messages.restores."
 
 /* One row. */
 typedef struct QlogRestoreNote

@@ -4,6 +4,7 @@
  */
 #include "pg/health/dump_findings.h"
 
+#include "access/xlog.h"
 #include "catalog/pg_authid.h"
 #include "miscadmin.h"
 #include "utils/timestamp.h"
@@ -41,7 +42,11 @@ findings_judge_last_dump(Health *health)
 	finding.detail = psprintf("The dump of %s lacks the messages of %s. %s", timestamptz_to_str(qlog_timestamptz(gaps.ended_at)),
 							  gaps.queue[0] == '\0' ? "all queues" : qlog_health_count(gaps.count, "queue"),
 							  qlog_gap_text(gaps.first)->detail);
-	finding.hint = psprintf("%s A complete dump ends this finding.", qlog_gap_text(gaps.first)->hint);
+
+	/* A standby cannot make a complete dump. */
+	finding.hint = psprintf("%s %s", qlog_gap_text(gaps.first)->hint,
+							RecoveryInProgress() ? "This finding lasts until this standby restarts." :
+							"A complete dump ends this finding.");
 	findings_add_by_name(health, gaps.queue, SEVERITY_WARNING, finding);
 }
 

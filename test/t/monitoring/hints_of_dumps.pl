@@ -68,7 +68,7 @@ subtest 'dump_incomplete: privilege' => sub {
 		stage();
 		push_many(2);
 		run_dump(qw(-U clerk));
-		like(hint_of('dump_incomplete'), qr/^Give the role .*$right/, "the hint offers $right");
+		like(hint_of('dump_incomplete'), qr/$right/, "the hint offers $right");
 		harmless('the grant', $steps{$right});
 		dump_ends_it("with $right", qw(-U clerk));
 		$node->sql('revoke pg_read_all_data from clerk');

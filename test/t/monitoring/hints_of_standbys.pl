@@ -123,7 +123,7 @@ subtest 'dump_incomplete: standby' => sub {
 	my @rows;
 
 	run_tool($standby, qw(pg_dump postgres));
-	like(on_server($standby, sub { hint_of('dump_incomplete') }), qr/^Dump the primary\./, 'the hint');
+	like(on_server($standby, sub { hint_of('dump_incomplete') }), qr/^Dump the primary\..* until this standby restarts\.$/, 'the hint');
 	harmless('that dump', sub { @rows = rows_of(run_tool($node, qw(pg_dump postgres))->{output}) });
 	is(scalar(grep { $_->{kind} eq 'message' } @rows), $node->sql('select count(*) from qlog_messages'),
 		'it has all messages');
