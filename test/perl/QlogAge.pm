@@ -120,7 +120,8 @@ sub log_files
 
 	no warnings 'File::Find';    # The directory of a dropped queue may vanish during the walk.
 	File::Find::find({ wanted => $note, no_chdir => 1 }, $node->qlog_dir . '/qlog');
-	return sort { $a->{name} cmp $b->{name} } @files;
+	@files = sort { $a->{name} cmp $b->{name} } @files;
+	return @files;
 }
 
 sub listing

@@ -46,6 +46,7 @@ disk_find_owner(uint64 log, LogOwner *owner)
 	const QcQueue *queue;
 
 	owner->database = InvalidOid;
+	owner->name_len = 0;
 	if (log == QLOG_USAGE_NO_LOG || qc_log_stays(qlog_state->shards, log))
 		return;
 	qlog_lock_state_shared();
