@@ -1,7 +1,8 @@
 #!/usr/bin/python3
 """Builds the documentation into build/site with MkDocs. "make site" calls it at the top of the tree.
 
-The site has README.md and every file that its links lead to, at the same paths as in the tree. doc/README.md gives the menu.
+The site has README.md, the manual and every file that their links lead to, at the same paths as in the tree.
+doc/README.md gives the menu.
 """
 import os
 import re
@@ -68,7 +69,8 @@ def palette(system, scheme):
 
 def main():
     shutil.rmtree(PAGES, ignore_errors=True)
-    gather(Path("README.md"))
+    for page in [Path("README.md"), *Path("doc").glob("*.md"), *Path("doc").glob("*/*.md")]:
+        gather(page)
     (PAGES / "site.css").write_text(STYLE)
     Path("build/mkdocs.yml").write_text(yaml.dump({
         "site_name": "qlog for PostgreSQL", "docs_dir": PAGES.name, "site_dir": "site", "use_directory_urls": False,

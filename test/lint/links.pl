@@ -23,6 +23,14 @@ sub anchors_of
 	return { map { (lc =~ s/[^\w -]//gr =~ tr/ /-/r) => 1 } prose_of($_[0]) =~ /^#+ (.*)/mg };
 }
 
+# Says whether a page exists, and has the anchor that may follow its path.
+sub address_exists
+{
+	my ($page, $anchor) = split /#/, $_[0];
+
+	return -e $page && (!defined $anchor || anchors_of($page)->{$anchor});
+}
+
 # Returns the lines of a page's SQL whose meta-command would take the next lines of a paste as its arguments.
 # Two backslashes end a command, unless it is one of those that take the whole line. COPY does not see the rows of the same paste.
 sub unended_commands_of
@@ -58,7 +66,8 @@ foreach my $page (@pages)
 }
 rule('each link leads to a file', @no_file);
 rule('each anchor is a heading of its page', @no_heading);
-rule('doc/README.md lists each page', grep { m{^doc/(?!README)} && !$listed{$_} } @pages);
+rule('doc/README.md lists each page', grep { m{^doc/(?!README)} && !$listed{$_} && text_of($_) !~ /\A# Moved\n/ } @pages);
+rule('each address that a release names is still there', grep { !address_exists($_) } text_of('test/releases/addresses.txt') =~ /^(\w.*)/mg);
 rule('no meta-command of psql swallows the rest of a pasted block', map { unended_commands_of($_) } @pages);
 
 done_linting();

@@ -1,4 +1,5 @@
 # Runs the code on the pages of the documentation. Pages are named by their path in the source tree.
+# A path with an anchor, as in a link, names one section with its subsections.
 
 package QlogPage;
 
@@ -12,21 +13,44 @@ use Test::More;
 
 our @EXPORT = qw(page_blocks page_database page_sql_ok);
 
+# Returns the text of a page in which each line outside the section with that anchor is empty, so that line numbers stay.
+sub only_section
+{
+	my ($text, $anchor) = @_;
+	my ($section, $in_code, $section_level) = ('', 0, 0);
+
+	foreach my $line (split /^/, $text)
+	{
+		$in_code = !$in_code if $line =~ /^```/;
+		if (!$in_code && $line =~ /^(#+) (.*)/)
+		{
+			my ($level, $heading) = (length $1, lc $2);
+
+			$section_level = 0 if $level <= $section_level;
+			$section_level = $level if $anchor eq $heading =~ s/[^\w -]//gr =~ tr/ /-/r;
+		}
+		$section .= $section_level ? $line : "\n";
+	}
+	return $section;
+}
+
 # Returns the code blocks of one language, as hashes of code, place and output. Each comment "=> text" stands for a line of output.
 # A block of the language "output" may follow directly instead. It shows psql's tables, and is returned as "tables".
 sub page_blocks
 {
-	my ($page, $language) = @_;
+	my ($address, $language) = @_;
+	my ($page, $anchor) = split /#/, $address;
 	my $text = slurp_file("$ENV{TEST_INPUTS}/$page");
 	my @blocks;
 
+	$text = only_section($text, $anchor) if defined $anchor;
 	while ($text =~ /^```$language\n(.*?)^```\n(?:```output\n(.*?)^```\n)?/msg)
 	{
 		my ($code, $tables, $line) = ($1, $2, 1 + (substr($text, 0, $-[0]) =~ tr/\n//));
 
 		push @blocks, { code => $code, place => "$page:$line", tables => $tables, output => join('', $code =~ m{(?:--|//|\#) => ?(.*\n)}g) };
 	}
-	die "$page has no $language code" unless @blocks;
+	die "$address has no $language code" unless @blocks;
 	return @blocks;
 }
 

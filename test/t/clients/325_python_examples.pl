@@ -53,7 +53,7 @@ threading.Thread(target=runner.run).start()
 while Invoice.objects.count() < 3:
     time.sleep(0.05)
 runner.stop()
-} . (page_blocks('doc/howto/frameworks.md', 'python'))[1]{code} . q{
+} . (page_blocks('doc/howto/testing.md', 'python'))[0]{code} . q{
 import unittest
 result = unittest.TestSuite([Billing('test_bill')]).run(unittest.TestResult())
 assert result.wasSuccessful(), result.errors + result.failures});

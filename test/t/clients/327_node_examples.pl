@@ -64,7 +64,7 @@ subtest 'the pages' => sub {
 	is(output_of($_->{code}), $_->{output}, "$_->{place} prints what it says") foreach $producer, $batches;
 	is($sql->($payments), '2 3', 'the batch is stored');
 
-	my ($tests) = grep { $_->{code} =~ /runJob/ } page_blocks('doc/howto/frameworks.md', 'js');
+	my ($tests) = grep { $_->{code} =~ /runJob/ } page_blocks('doc/howto/testing.md', 'js');
 	reader_database('tests');
 	is(output_of($_->{code}), $_->{output}, "$_->{place} prints what it says") foreach $producer, $tests;
 

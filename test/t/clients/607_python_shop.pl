@@ -1,4 +1,4 @@
-# The Python package's example application, and the Python of doc/howto/watch-and-steer.md, with the installed package.
+# The Python package's example application, and the typed queue of doc/howto/workers.md, with the installed package.
 # Needs: python3-pip python3-setuptools python3-wheel
 # Needs from conda-forge: python=3.12 psycopg=3.3.3 psycopg-pool=3.3.0 psycopg2 django=6.0.3 sqlalchemy=2.1.4 greenlet=3 pytest freezegun time-machine opentelemetry-sdk=1.44.0 sentry-sdk=2.55.0
 
@@ -59,7 +59,7 @@ my %traces = map { $_->{context}{trace_id} => 1 } @spans;
 is(scalar(@spans) . ' in ' . keys %traces, '13 in 1', 'both processes have written all spans of one trace');
 is(python(qw(-m unittest)), '', "the shop's own tests pass");
 
-is(python('-c', $_->{code}), $_->{output}, "$_->{place} runs, and prints what it says") foreach page_blocks('doc/howto/watch-and-steer.md', 'python');
+is(python('-c', $_->{code}), $_->{output}, "$_->{place} runs, and prints what it says") foreach page_blocks('doc/howto/workers.md#define-a-queue-once', 'python');
 $node->stop;
 
 done_testing();

@@ -1,5 +1,5 @@
 # The example application of the Node.js package, from the installed package: its own tests, and then its shop and worker with traces.
-# The same installation runs the JavaScript of doc/howto/watch-and-steer.md.
+# The same installation runs the typed queue of doc/howto/workers.md.
 # Needs from npm: pg@8 @opentelemetry/instrumentation-pg@0.79.1 @opentelemetry/sdk-trace@3.1.2 @opentelemetry/context-async-hooks@3.1.2 @opentelemetry/core@3.1.2
 
 use strict;
@@ -72,7 +72,7 @@ ok((delete $running{worker})->finish, 'the worker stops at SIGTERM');
 
 page_database($node, 'page');
 @ENV{qw(PGUSER PGDATABASE)} = qw(app page);
-foreach my $block (page_blocks('doc/howto/watch-and-steer.md', 'js'))
+foreach my $block (page_blocks('doc/howto/workers.md#define-a-queue-once', 'js'))
 {
 	IPC::Run::run([ 'timeout', $PostgreSQL::Test::Utils::timeout_default, qw(node --input-type=module) ],
 		'<', \$block->{code}, '>', \my $output, '2>', \my $errors, init => sub { chdir $dir });

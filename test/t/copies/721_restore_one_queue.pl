@@ -1,4 +1,4 @@
-# The recipe of doc/operations/removed.md brings back each message of a purge once.
+# The recipe of doc/operations/backup.md brings back each message of a purge once.
 
 use strict;
 use warnings;
@@ -8,7 +8,7 @@ use QlogNode;
 use QlogPage;
 use Test::More;
 
-my $page = 'doc/operations/removed.md';
+my $page = 'doc/operations/backup.md';
 my $node = QlogNode->started('main', extension => 0, init => { has_archiving => 1, allows_streaming => 1 },
 	conf => [ 'fsync = off', "search_path = 'public, qlog'", 'client_min_messages = error' ]);
 my ($export, $load, $restore) = map { $_->{code} =~ s{'orders\.csv'}{"'" . $node->basedir . "/orders.csv'"}er } page_blocks($page, 'sql');

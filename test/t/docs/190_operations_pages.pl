@@ -33,7 +33,7 @@ as_app(q{
 	select qlog.queue_push('orders', '{}', p) from unnest('{ann,ann,ann,bob,bob}'::text[]) p;
 	select qlog.queue_pop('orders', partition => 'ann', lease => '1 h');
 	select qlog.queue_nack(lease_id, retry_after => '1 h') from qlog.queue_pop('orders', partition => 'bob')});
-page_sql_ok($node, 'shop', "doc/$_.md", 'app') foreach qw(operations/troubleshooting howto/traces);
+page_sql_ok($node, 'shop', "doc/operations/$_.md", 'app') foreach qw(troubleshooting monitoring);
 is(as_app(q{select attempt from qlog.queue_pop('orders', partition => 'ann')}), 2, 'the remedy for a hung consumer counts an attempt');
 
 # A worker takes the poison message again as soon as it has failed, and must not get ahead of the page's script.

@@ -1,4 +1,4 @@
-# The examples of doc/howto/frameworks.md work after the README's installation.
+# The producer's test of doc/howto/testing.md and the dump of doc/howto/frameworks.md work after the README's installation.
 
 use strict;
 use warnings;
@@ -8,13 +8,12 @@ use QlogNode;
 use QlogPage;
 use Test::More;
 
-my $page = 'doc/howto/frameworks.md';
 my $node = QlogNode->started('main', extension => 0, conf => [ 'fsync = off' ]);
 my $dir = PostgreSQL::Test::Utils::tempdir;
-my ($dump) = page_blocks($page, 'sh');
+my ($dump) = page_blocks('doc/howto/frameworks.md', 'sh');
 
 page_database($node, 'shop');
-page_sql_ok($node, 'shop', $page, 'app');
+page_sql_ok($node, 'shop', 'doc/howto/testing.md#test-a-producer', 'app');
 $node->safe_psql('shop', q{select qlog.queue_subscribe('letters', 'audit')});
 {
 	local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE)} = ($node->host, $node->port, 'app', 'shop');

@@ -1,4 +1,4 @@
-# The test of doc/howto/pg-regress.md has stable output, and the whole worker of doc/howto/sql-worker.md does what the page says.
+# The test of doc/howto/testing.md has stable output, and the whole worker of doc/howto/sql-worker.md does what the page says.
 # Needs: python3-psycopg
 
 use strict;
@@ -17,14 +17,14 @@ my $worker;
 END { local $? = $?; $worker->kill_kill(grace => 1) if $worker; }
 
 page_database($node, 'regress');
-page_sql_ok($node, 'regress', 'doc/howto/pg-regress.md', 'app');
+page_sql_ok($node, 'regress', 'doc/howto/testing.md#test-with-pg_regress', 'app');
 
 mkdir "$dir/sql" or die $!;
-append_to_file("$dir/sql/billing.sql", (page_blocks('doc/howto/pg-regress.md', 'sql'))[0]{code});
+append_to_file("$dir/sql/billing.sql", (page_blocks('doc/howto/testing.md#test-with-pg_regress', 'sql'))[0]{code});
 {
 	local $ENV{PGPORT} = PostgreSQL::Test::Cluster::get_free_port();
 	delete local @ENV{qw(PGHOST PGDATABASE)};
-	my $succeeded = IPC::Run::run([ 'sh', '-ec', (page_blocks('doc/howto/pg-regress.md', 'sh'))[0]{code} ],
+	my $succeeded = IPC::Run::run([ 'sh', '-ec', (page_blocks('doc/howto/testing.md#test-with-pg_regress', 'sh'))[0]{code} ],
 		'<', \undef, '&>', \my $output, init => sub { chdir $dir });
 
 	ok($succeeded, 'the second run of pg_regress has the output of the first') or diag $output;
@@ -32,7 +32,7 @@ append_to_file("$dir/sql/billing.sql", (page_blocks('doc/howto/pg-regress.md', '
 }
 
 page_database($node, 'shop');
-page_sql_ok($node, 'shop', "doc/howto/$_.md", 'app') foreach qw(sql-flows sql-worker);
+page_sql_ok($node, 'shop', "doc/howto/$_.md", 'app') foreach qw(outcomes sql-worker);
 {
 	local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE)} = ($node->host, $node->port, 'app', 'shop');
 	$worker = IPC::Run::start([ 'python3', '-c', (page_blocks('doc/howto/sql-worker.md', 'python'))[0]{code} ], '<', '/dev/null');

@@ -19,7 +19,7 @@ my $node = QlogNode->started('main', extension => 0, conf => ['fsync = off']);
 
 page_database($node, 'shop');
 $node->safe_psql('shop', "set role app; $table");
-page_sql_ok($node, 'shop', 'doc/operations/special-setups.md', 'app');
+page_sql_ok($node, 'shop', 'doc/operations/replication.md', 'app');
 $node->safe_psql('shop', 'create subscription s connection $$' . $managed->connstr('postgres') . '$$ publication p');
 ok($node->poll_query_until('shop', q{select srsubstate = 'r' from pg_subscription_rel}), 'the table is copied');
 

@@ -1,4 +1,4 @@
-// The recipe of doc/howto/watch-and-steer.md, with Sentry's SDK. The events stay in this process.
+// The recipe of doc/operations/monitoring.md, with Sentry's SDK. The events stay in this process.
 'use strict';
 
 const assert = require('node:assert/strict');

@@ -1,6 +1,6 @@
 """Traces and metrics, by OpenTelemetry's conventions for messaging.
 
-This needs the package opentelemetry-api. See doc/howto/watch-and-steer.md.
+This needs the package opentelemetry-api. See doc/operations/monitoring.md.
 """
 
 from __future__ import annotations
