@@ -21,12 +21,11 @@ foreach my $file (@pg)
 	$names_in{$file} = { map { $_ => 1 } code_of($file) =~ /\w+/g };
 }
 
-# A test is the number of a TAP test, or the name of a regression test.
+# Is this the name of a regression test or of a TAP test?
 sub test_exists
 {
 	my ($name) = @_;
 
-	return any { m{^test/t/\w+/${name}_} } @tracked if $name =~ /^\d+$/;
 	return -f "sql/$name.sql" || any { m{^test/t/\w+/$name\.pl$} } @tracked;
 }
 

@@ -357,13 +357,13 @@ rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse
 
 		$rule{$1} = 1 if $line =~ /^### ([A-Z]\d+) /;
 		my ($tests) = $line =~ /^Tests: (.+)/ or return;
-		while ($tests =~ /\b(unit|fuzz|tap|regress|isolation|lint)\b|`(\w+)`|\b(\d{3}(?:_\w+)?)\b|simulator|model/g)
+		while ($tests =~ /\b(unit|fuzz|tap|regress|isolation|lint)\b|`(\w+)`|simulator|model/g)
 		{
-			my ($word, $name) = ($1, $2 // $3);
+			my ($word, $name) = ($1, $2);
 
 			$stage = $word // '' unless defined $name;
 			push @untested, "doc/protocol.md:$number: no $stage test $name"
-			  if defined $name && $stage ne '' && !grep { m{^\Q$place{$stage}\E(?:\w+/)?\Q$name\E} } @tracked;
+			  if defined $name && $stage ne '' && !grep { m{^\Q$place{$stage}\E(?:\w+/)?\Q$name\E\.} } @tracked;
 		}
 	});
 	foreach my $file (@c)
