@@ -1,6 +1,6 @@
 # 50,000,000 dedup ids (QLOG_DEDUP_IDS) within their window, in the default 64 MB of qlog.dedup_memory. Fewer ids, down to a
 # million, get proportionally less. It takes 20 GB of disk. The rates and times are told, and mean something only without assertions:
-# TEST_DEBUG=0 test/run long 242
+# TEST_DEBUG=0 test/run long 242_fifty_million_ids
 
 use strict;
 use warnings;

@@ -1,4 +1,4 @@
-# The Node.js package with the oldest and the newest ORMs that the manual names, long jobs with the oldest pg, and OpenTelemetry. Tests 327 and 328 have the other versions.
+# The Node.js package with the oldest and the newest ORMs that the manual names, long jobs with the oldest pg, and OpenTelemetry. 327_node_examples and 328_node_prisma have the other versions.
 # Needs: pgbouncer
 # Needs from npm: pg@8 drizzle-orm-oldest@npm:drizzle-orm@0.34.1 knex-oldest@npm:knex@2.0.0 kysely-oldest@npm:kysely@0.26.3 typeorm@0.3.31
 # Needs from npm: drizzle-orm-newest@npm:drizzle-orm@1.0.0-rc.6 knex@3.3.0 kysely-newest@npm:kysely@0.29.10 typeorm-newest@npm:typeorm@1.1.4

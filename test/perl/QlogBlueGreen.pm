@@ -17,7 +17,7 @@ our @settings = ('fsync = off', 'wal_level = logical', 'max_worker_processes = 3
 	'max_wal_senders = 20', "wal_retrieve_retry_interval = '100ms'", 'qlog.state_memory = 64MB', 'qlog.dedup_memory = 8MB', 'qlog.disk_reserve = 1MB',
 	'max_prepared_transactions = 1', 'qlog.preallocate = 0');
 
-# The options for green's initdb. QLOG_UPGRADE_PG_CONFIG names the pg_config of a newer PostgreSQL, as in long test 160.
+# The options for green's initdb. QLOG_UPGRADE_PG_CONFIG names the pg_config of a newer PostgreSQL, as in long/160_pg_upgrade.
 sub newer
 {
 	return map { (install_path => dirname((run_command([ $_, '--bindir' ]))[0])) } $ENV{QLOG_UPGRADE_PG_CONFIG} // ();

@@ -8,7 +8,7 @@ use warnings;
 use QlogPackages;
 use Test::More;
 
-# Test 318 runs the main file directly.
+# 318_quick_packages runs the main file directly.
 local $QlogPackages::usual_run = 'pooled';
 suites_ok(node_test([], qw(producer.test.js worker.test.js)));
 

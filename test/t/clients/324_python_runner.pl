@@ -7,7 +7,7 @@ use warnings;
 use QlogPackages;
 use Test::More;
 
-# Test 318 runs the main file directly.
+# 318_quick_packages runs the main file directly.
 local $QlogPackages::usual_run = 'pooled';
 suites_ok(pytest('python3', qw(test_runner.py test_orms.py test_schedules.py)));
 

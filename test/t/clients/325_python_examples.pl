@@ -1,4 +1,4 @@
-# The Python package's examples that 143 does not run.
+# The Python package's examples that 143_python does not run.
 # Needs: python3-psycopg python3-psycopg2 python3-sqlalchemy python3-django tzdata
 
 use strict;
@@ -59,7 +59,7 @@ result = unittest.TestSuite([Billing('test_bill')]).run(unittest.TestResult())
 assert result.wasSuccessful(), result.errors + result.failures});
 is(paid(), 60, 'both ORMs have written');
 
-# 143 puts the runners through the same trials.
+# 143_python puts the runners through the same trials.
 $node->sql('delete from payment');
 $node->sql("select setval('calls', 1, false)");
 worker_ok([ 'python3', save_worker({ code => q{

@@ -1,5 +1,5 @@
 # The newest psycopg with connections that fail.
-# Only in a full run: it repeats test 523 with another driver.
+# Only in a full run: it repeats 523_python_outages with another driver.
 # Needs from conda-forge: python=3.12 psycopg=3.3.3 psycopg-pool=3.3.0 psycopg2 django=6.0.3 sqlalchemy=2.1.4 greenlet=3 pytest freezegun time-machine opentelemetry-sdk=1.44.0 sentry-sdk=2.55.0
 
 use strict;

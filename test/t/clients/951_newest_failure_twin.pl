@@ -1,7 +1,7 @@
 # 950_failure_twin.pl, with the newest Django and SQLAlchemy on psycopg 3.
 # Needs: pgbouncer
 # Needs from conda-forge: python=3.12 psycopg=3.3.3 psycopg-pool=3.3.0 psycopg2 django=6.0.3 sqlalchemy=2.1.4 greenlet=3 pytest freezegun time-machine opentelemetry-sdk=1.44.0 sentry-sdk=2.55.0
-# Only in a full run: it repeats 950 with other libraries.
+# Only in a full run: it repeats 950_failure_twin with other libraries.
 
 use strict;
 use warnings;

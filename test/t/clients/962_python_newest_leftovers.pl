@@ -1,5 +1,5 @@
 # 961_python_leftovers.pl, with the newest psycopg, Django and SQLAlchemy.
-# Only in a full run: it repeats test 961 with other libraries.
+# Only in a full run: it repeats 961_python_leftovers with other libraries.
 # Needs: pgbouncer
 # Needs from conda-forge: python=3.12 psycopg=3.3.3 psycopg-pool=3.3.0 psycopg2 django=6.0.3 sqlalchemy=2.1.4 greenlet=3 pytest freezegun time-machine opentelemetry-sdk=1.44.0 sentry-sdk=2.55.0
 

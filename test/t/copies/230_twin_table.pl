@@ -1,7 +1,7 @@
 # However a server is copied or restored, its queues are as right as its tables.
 #
 # QlogTwin does seeded work on a queue with a twin table, and on queues alone. Each way of copying in PostgreSQL's manual is one case.
-# The cases run on a server that has never been copied ("before"). Test 231 runs them on one that took over in a switchover ("after").
+# The cases run on a server that has never been copied ("before"). 231_twin_table_after_switchover runs them on one that took over in a switchover ("after").
 # Unless the run is full, the two tests take the cases in turns.
 # A copy must hold the right messages, or refuse with a remedy that leads there. It must then take new work, and keep that over a crash.
 #

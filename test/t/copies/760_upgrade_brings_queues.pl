@@ -1,5 +1,5 @@
 # After pg_upgrade --link the messages are there with no further step, and a copy by hand works too. After a crash, pg_upgrade fails
-# and the old cluster goes on. test/long has the same between two versions (160), and with directories outside PGDATA (761).
+# and the old cluster goes on. test/long has the same between two versions (160_pg_upgrade), and with directories outside PGDATA (761_upgrade_outside).
 
 use strict;
 use warnings;

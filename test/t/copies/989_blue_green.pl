@@ -2,7 +2,7 @@
 #
 # The database "postgres" has QlogTwin's queues and their table. "work" has qlog_own_schema, pgmq and flows (QlogEveryState).
 # "shop" has qlog and qlog_jobs in the schema public, with handlers, a schedule and long jobs. "plain" has no qlog.
-# QLOG_UPGRADE_PG_CONFIG names the pg_config of a newer PostgreSQL for green, as in long test 160.
+# QLOG_UPGRADE_PG_CONFIG names the pg_config of a newer PostgreSQL for green, as in long/160_pg_upgrade.
 #
 # Needs: python3 rsync
 

@@ -1,5 +1,5 @@
 # The schemas of our extensions: what qlog_check_setup() says of their owners, what follows a superuser's rename, and a
-# drop that reaches a standby during a call. Test 932 has an owner who changes schemas during all privileged work.
+# drop that reaches a standby during a call. 932_hostile_names has an owner who changes schemas during all privileged work.
 
 use strict;
 use warnings;

@@ -1,5 +1,5 @@
 # The first and the last shared log are mount points. Each device is watched and has a reserve, the fullest stops all pushes, and
-# qlog_devices says which it is. long/039 has real disks, with a missing mount, a power cut and a standby.
+# qlog_devices says which it is. long/039_mounted_logs has real disks, with a missing mount, a power cut and a standby.
 
 use strict;
 use warnings;

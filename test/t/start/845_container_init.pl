@@ -1,5 +1,5 @@
 # At the first start of a container, a user's init script can use qlog or create it, whatever the script's name.
-# This runs src/packaging/container/init.sh on a plain server. long/580 runs it in the images.
+# This runs src/packaging/container/init.sh on a plain server. long/580_images runs it in the images.
 
 use strict;
 use warnings;
