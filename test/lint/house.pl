@@ -108,11 +108,42 @@ sub readme_offences
 		  uniq map { stem_of($_) } grep { room_of($_) eq $room } @src);
 }
 
+my %callers_of;
+foreach my $file (@src)
+{
+	$callers_of{ room_of($_) }{ room_of($file) } = $file foreach keys %{ $uses{$file} };
+}
+
+# The section "Callers" names exactly the later rooms that use this one, each in backquotes, by itself or by one of its files.
+# Where more than half of them do, the words "Most later rooms" may stand for the list.
+sub callers_offences
+{
+	my ($room) = @_;
+	my $page = "src/$room/README.md";
+
+	# readme_offences reports a missing page or section.
+	return unless -f $page;
+	my ($section) = text_of($page) =~ /^## Callers\n(.*?)(?=^## |\z)/ms or return;
+
+	# An earlier room cannot be a caller, so the section may mention it freely.
+	my @later = @rooms[ $rank{$room} + 1 .. $#rooms ];
+	my @callers = grep { $callers_of{$room}{$_} } @later;
+	my %named = map { $_ => 1 } grep { $section =~ m{`$_[`/]} } @later;
+	my $says_most = $section =~ /\bMost later rooms\b/;
+	my @omitted = $says_most ? () : grep { !$named{$_} } @callers;
+
+	return (
+		$says_most && @callers <= @later / 2 ? "$page says most, but its callers are only: @callers" : (),
+		(map { "$page omits $_ ($callers_of{$room}{$_})" } @omitted),
+		map { "$page names $_, which does not use it" } grep { !$callers_of{$room}{$_} } sort keys %named);
+}
+
 rule('each source file is in a room of doc/architecture.md', grep { !exists $rank{ room_of($_) } } @src);
 rule('includes name the room', @roomless);
 rule('a room uses only the rooms above it', @upward);
 rule('no files form a circle', @circles);
 rule('each room has a README of a page that names all its files', map { readme_offences($_) } @rooms);
+rule('each README names the rooms that use its room', map { callers_offences($_) } @rooms);
 
 # ------------------------------------------------------------------------------------------------
 # Names
