@@ -45,17 +45,21 @@ my ($script) = grep { /poison uuid/ } map { $_->{code} } page_blocks('doc/operat
 $worker->send_query(q{
 	do $$ begin
 		while (select depth from qlog_stat_queues where queue = 'orders') > 0 loop
-			perform case payload::text when '1' then queue_fail(lease_id) else queue_ack(lease_id) end
+			perform case payload::text when '1' then queue_fail(lease_id, reason => 'bad') else queue_ack(lease_id) end
 			from queue_pop('orders', wait => '100 ms');
 			commit;
 			perform pg_sleep(0.002);
 		end loop;
 	end $$});
 $node->poll_query_until('shop', q{select nacked > 3 from qlog.qlog_stat_queues where queue = 'orders'});
+as_app(q{select queue_set('orders', 'dead_letters', 'false')});
+like(QlogWire->to($node, user => 'app', dbname => 'shop')->query($script)->{message}, qr/dead_letters is off/,
+	'the script refuses to reject a message that would not be kept');
+as_app(q{select queue_reset('orders', 'dead_letters')});
 as_app($script);
 is($worker->result->{error}, undef, 'a running worker finishes the key');
 is(as_app(q{select payload, reason, acked from qlog_dead_letters join qlog_stat_queues using (queue) where queue = 'orders'}),
-	'1|poison message|2', 'only the poison message is a dead letter');
+	'1|poison: bad|2', 'only the poison message is a dead letter');
 page_sql_ok($node, 'shop', "doc/operations/$_.md", 'watcher') foreach qw(disk going-live);
 $node->stop;
 
