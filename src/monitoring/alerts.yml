@@ -191,7 +191,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'All deliveries of {{ $labels.database }}/{{ $labels.queue }}{{ with $labels.consumer_group }} (group {{ . }}){{ end }} fail.'
-          description: last_error in qlog_messages says why, to a role that may pop. To keep the messages from using up their attempts, a role that may manage the queue can call queue_pause('{{ $labels.queue | reReplaceAll "'" "''" }}', 'pop'). That stops the pops of all its groups, and pushes go on.
+          description: last_error in qlog_messages says why, to a role that may pop. To keep the messages from using up their attempts, a role that may manage the queue can call queue_pause('{{ $labels.queue | reReplaceAll "'" "''" }}', 'pop'). That stops the pops of all its groups, and pushes go on. During a pause, messages still expire, and retention, retention_bytes and max_bytes still apply. If the queue has these options, raise them for the time of the pause.
 
       - alert: QlogLeaseHeldLong
         expr: >-

@@ -515,7 +515,8 @@ lookup_check_full(QlogQueue *queue, QlogName name)
 				 errmsg("queue \"%.*s\" is full", QLOG_NAME(name)),
 				 errdetail("It holds " UINT64_FORMAT " bytes of messages, its max_bytes are "
 						   UINT64_FORMAT ".", bytes, max),
-				 errhint("Let messages be popped and acknowledged, or raise its option max_bytes.")));
+				 errhint("Let messages be popped and acknowledged, or raise its option max_bytes. "
+						 "Dead letters and delayed messages count too.")));
 	}
 }
 

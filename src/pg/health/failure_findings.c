@@ -117,7 +117,9 @@ failure_add_only_failures(Health *health)
 						qlog_remedy_queue(health));
 	qlog_health_add(health, SEVERITY_CRITICAL, "only_failures",
 					psprintf("The last %u deliveries that ended have all failed.", health->group->failures),
-					psprintf("last_error in qlog_messages says why, to a role that may pop. %s", step));
+					psprintf("last_error in qlog_messages says why, to a role that may pop. %s During a pause, "
+							 "messages still expire, and retention, retention_bytes and max_bytes still apply. "
+							 "If the queue has these options, raise them for the time of the pause.", step));
 }
 
 void

@@ -128,10 +128,14 @@ findings_add_removal(Health *health, const QlogLimit *limit)
 	if (ngroups == 0)
 		return;
 
-	/* The removal may have left no lag, but a forgotten group has not polled either. */
-	if (ngroups > 1)
+	if (health->queue->flags & QC_QUEUE_NO_POP)
+		step = psprintf("Pops are paused. %s", qlog_remedy_resume(health, "pop"));
+	else if (ngroups > 1)
+	{
+		/* The removal may have left no lag, but a forgotten group has not polled either. */
 		step = "Serve the group that has the largest lag or no recent last_poll in qlog_stat_consumer_groups. If it is "
 			"not needed, a role that may manage the queue can unsubscribe it, which removes its messages for good.";
+	}
 	qlog_health_add(health, SEVERITY_CRITICAL, "unread_removed",
 					psprintf("Retention removed unread messages %s ago.",
 							 qlog_health_duration(Max(health->now - limit->last_removal, 0))),

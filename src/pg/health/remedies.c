@@ -73,7 +73,8 @@ qlog_remedy_backlog(const Health *health, uint64 queue, const QlogStatGroup *gro
 		return psprintf("Pops are paused. %s", qlog_remedy_resume(health, "pop"));
 	if (option != NULL)
 		return psprintf("The queue option %s holds the messages back. Push fewer messages, or let a role that may "
-						"manage the queue raise it with queue_set().", option);
+						"manage the queue raise it with queue_set().%s", option,
+						strstr(option, "concurrency") != NULL ? " qlog_leases shows who holds the leases." : "");
 	if (qlog_health_only_fails(health, group))
 		return "The deliveries fail, so more consumers will not help. See the finding only_failures.";
 	if (group->backlog.ready == 0 && group->backlog.blocked > 0)

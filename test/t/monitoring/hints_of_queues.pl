@@ -103,6 +103,7 @@ subtest 'only_failures and paused' => sub {
 		my $text = $source eq 'the hint' ? $hint : alert_of('QlogConsumersFailing');
 
 		like($text, qr/to a role that may pop.*may manage/, "$source names the privileges");
+		like($text, qr/retention, retention_bytes and max_bytes still apply/, "$source warns of the limits during a pause");
 		is(errors_seen_by('watcher') . ' ' . errors_seen_by('popper'), '0 12', 'the errors need pop');
 		like(hint_of('behind'), qr/^The deliveries fail, so more consumers will not help/, 'behind has the same cause');
 		follow($text, 'manager');
@@ -297,6 +298,13 @@ subtest 'retention' => sub {
 	like(hint_of('unread_removed'), qr/no recent last_poll .* may manage .* removes its messages for good/, 'a removal');
 	is(as('watcher', "select consumer_group = '' from qlog_stat_consumer_groups where queue = $q and last_poll is null"),
 		't', 'leads to the forgotten group');
+
+	as('manager', "select queue_pause($q, 'pop')");
+	like(hint_of('unread_removed'), qr/Pops are paused/, 'the hint of a removal names a pause');
+	as('manager', "select queue_set($q, 'retention', '1 day')");
+	push_many(3);
+	follow(hint_of('unread_removed'), 'manager');
+	is(drain(), 3, 'with a raised retention, the messages outlast the pause');
 };
 
 subtest 'limit_consumer_groups and limit_grants' => sub {
