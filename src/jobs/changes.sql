@@ -111,3 +111,144 @@ BEGIN
         SELECT side_queue FROM groups_of(NULL) WHERE side_queue IS NOT NULL);
     RETURN false;
 END $$;
+
+-- Reworded comments.
+COMMENT ON FUNCTION @extschema@.job_sleep(bigint, uuid, text, interval, timestamptz) IS
+'Returns whether a job''s sleep has ended.
+The first call stores the time at which the sleep ends.
+If the result is false, commit and call job_suspend.';
+COMMENT ON FUNCTION @extschema@.job_suspend(bigint, uuid, text) IS
+'Releases a job until the named sleep or wait ends, or until the named step is due for a
+  retry.
+This does not count as an attempt.
+Returns 1, or 0 if the lease is gone.';
+COMMENT ON FUNCTION @extschema@.job_send(text, uuid, text, json, text) IS
+'Sends an event to a job at COMMIT, and wakes the job if it waits for an event of that
+  name.
+Returns sent, duplicate, late, dead, over or unknown.
+It needs the privilege push, pop or manage.';
+COMMENT ON FUNCTION @extschema@.job_give_up(bigint, uuid, text, text) IS
+'Rejects a job that has not caught the stored failure of the named step.
+Returns true if a redrive will give the step new tries.
+A redrive does so unless the job has done or tried another step since the failure.';
+COMMENT ON FUNCTION @extschema@.flow_open(text, json, text, text, interval) IS
+'Opens a flow and returns its id.
+Push its members in the same transaction.
+The queue, payload and partition are those of the follow-up, the message that is pushed
+  when the flow finishes.';
+COMMENT ON FUNCTION @extschema@.flow_set(uuid, timestamptz, json) IS
+'Sets the deadline of a flow or the headers of its follow-up, and returns the id of the
+  flow.
+A NULL argument changes nothing.
+Call it in the transaction that opens the flow.';
+COMMENT ON FUNCTION @extschema@.flow_push_batch(
+    uuid, text, text[], text[], text[], text[], timestamptz, interval, interval, text, text) IS
+'Pushes messages as queue_push_batch does, and makes them members of a flow.
+The flow waits for the given consumer group, or for all groups that the queue has now.';
+COMMENT ON FUNCTION @extschema@.flow_continue(uuid) IS
+'Lets a flow finish although members have failed.
+Returns false if the flow has already ended.';
+COMMENT ON FUNCTION @extschema@.flow_cancel(uuid) IS
+'Ends a flow at COMMIT without pushing its follow-up, and deletes its unfinished members.
+Returns false if the flow has already ended.';
+COMMENT ON FUNCTION @extschema@.job_history(text, uuid, text) IS
+'Lists the steps, sleeps and waits of a job, oldest first, with their times, tries and
+  last errors.
+A finished job still has these records if its worker has called job_keep_steps.
+The caller needs the privilege pop.';
+COMMENT ON FUNCTION @extschema@.job_steps(text, uuid, text) IS
+'Lists the sleeps and events of a job, and its steps that are done, oldest first.
+job_history shows more.
+The caller needs the privilege pop.';
+COMMENT ON FUNCTION @extschema@.job_long_jobs(text, text, text, uuid, text, int, text) IS
+'Lists a page of the jobs that have stored steps, sleeps, waits or events.
+Each row shows the last step of a job and what the job waits for.
+A role sees the queues on which it has the privilege pop.';
+COMMENT ON VIEW @extschema@.job_removals IS
+'Lists each long job that was removed before it finished, with its last step.
+A job appears once job_upkeep has noticed the removal, and stays listed for a day.
+A role sees the queues on which it has the privilege pop.';
+COMMENT ON FUNCTION @extschema@.flow_members(uuid) IS
+'Lists the members of a flow with their states and results, in the order of their ids.
+A role sees the members in queues on which it has the privilege pop.';
+COMMENT ON VIEW @extschema@.job_flows IS
+'Shows the member counts of each flow, and what an open flow is waiting for.
+A role sees a flow if it has a privilege on the queue of the follow-up, and pg_monitor
+  sees all.';
+COMMENT ON PROCEDURE @extschema@.flow_wait(uuid, interval, text, text, uuid) IS
+'Waits until a flow is finished, cancelled or unknown, or the wait times out, and returns
+  the state of the flow.
+It commits between polls, so it does not work in a transaction block.';
+COMMENT ON VIEW @extschema@.job_outcomes IS
+'Has a row for each job that a consumer group has finished with an outcome, until the
+  outcome expires.
+A role sees the queues on which it has the privilege pop.';
+COMMENT ON FUNCTION @extschema@.job_ack_batch(
+    text, bigint, uuid[], text[], int[], text[], float8[], text, interval, boolean) IS
+'Acknowledges jobs of one lease and stores their outcomes at COMMIT, and returns the
+  number of jobs.
+The outcomes belong to the queue and the consumer group of the lease.
+The caller supplies the values that job_ack looks up, which makes this function much
+  faster.';
+COMMENT ON FUNCTION @extschema@.job_ack(bigint, uuid, text, interval, boolean) IS
+'Acknowledges a job and stores its outcome at COMMIT.
+Returns 1, or 0 if the lease is gone or the result cannot be stored.
+A job whose result cannot be stored is rejected.
+With strict, both cases raise an error instead.';
+COMMENT ON VIEW @extschema@.job_queues IS
+'Lists the ids under which job_outcomes indexes each queue.
+A queue can have several ids.';
+COMMENT ON FUNCTION @extschema@.job_report(text, uuid, json, text) IS
+'Stores the progress of a running job, or returns false if it is not running.
+Call it outside the job''s transaction, so that others see the progress at once.';
+COMMENT ON FUNCTION @extschema@.job_status(text, uuid, text) IS
+'Tells whether a job is delayed, ready, running, retrying, dead, done or unknown.
+For a long job, it also shows the steps and what the job waits for.
+It needs the privilege pop.';
+COMMENT ON PROCEDURE @extschema@.job_wait(text, uuid, interval, text, text, json, text) IS
+'Waits until a job is done, dead or unknown, or the wait times out, and returns the state
+  of the job.
+It commits between polls, so it does not work in a transaction block.';
+COMMENT ON FUNCTION @extschema@.job_resume(bigint, uuid) IS
+'Like job_records, but for a worker that supports neither job_fail_step nor
+  job_wait_for_any.
+If the job has used either function, the call releases the job for 5 seconds and raises
+  QL004.';
+COMMENT ON FUNCTION @extschema@.job_reset_attempts(bigint, uuid) IS
+'Makes the next delivery of a job count as attempt 1, if the current delivery ends with
+  job_suspend or queue_release.
+Call it after a step, so that only the failures since the last progress count toward
+  retry_limit.';
+COMMENT ON FUNCTION @extschema@.job_keep_steps(bigint, uuid) IS
+'Like job_forget_steps, but keeps the records for job_history until the job''s outcome
+  expires.';
+COMMENT ON FUNCTION @extschema@.job_restart(text, uuid, text) IS
+'Starts a dead job afresh: deletes its steps, sleeps and events, and redrives it.
+Returns false if the job is not a dead letter.
+It needs the privilege manage.';
+COMMENT ON PROCEDURE @extschema@.job_upkeep() IS
+'Pushes the follow-ups that are due, and deletes what has expired.
+The runners call it, and the server does the same work in each database that has a
+  handler or a schedule.
+If neither applies, call it about once a second, outside a transaction block.';
+
+-- These routines have an argument of a type in qlog's schema.
+SELECT set_config('search_path', extnamespace::regnamespace::text || ', pg_temp', true)
+FROM pg_extension WHERE extname = 'qlog';
+
+COMMENT ON FUNCTION @extschema@.job_wait_for_any(bigint, uuid, text[], qlog_interval) IS
+'Like job_wait_for, but waits for the first of several events.
+Each replay of the job gets the same event.
+If the state is waiting, commit and call job_suspend with the returned name.';
+COMMENT ON FUNCTION @extschema@.job_named_wait(bigint, uuid, text, text[], qlog_interval) IS
+'Like job_wait_for_any, but the wait is identified by its own name and not by its events.
+So a job can wait for the same event again after a timeout.
+The call warns if it returns an event that has already ended another wait.';
+COMMENT ON FUNCTION @extschema@.job_fail_step(
+    bigint, uuid, text, text, text, int, qlog_interval, qlog_interval) IS
+'Counts a failed try of a step.
+If the returned state is "retrying", commit and call job_suspend.
+If the state is "failed", the failure is stored, and each replay of the job gets that
+  failure.';
+
+SET LOCAL search_path = pg_catalog, pg_temp;

@@ -82,8 +82,9 @@ BEGIN
     RETURN state = 'done' OR (state = 'new' AND until <= called_at);
 END $$;
 COMMENT ON FUNCTION @extschema@.job_sleep(bigint, uuid, text, interval, timestamptz) IS
-'Stores the end of a job''s sleep at the first call, and returns whether that time has come.
-If not, commit and call job_suspend.';
+'Returns whether a job''s sleep has ended.
+The first call stores the time at which the sleep ends.
+If the result is false, commit and call job_suspend.';
 
 CREATE FUNCTION @extschema@.job_wait_for(
     lease_id bigint, message_id uuid, name text, timeout interval DEFAULT NULL, OUT state text,
@@ -210,7 +211,8 @@ BEGIN
         hold(lease_id, message_id), name, events, clock_timestamp() + timeout::text::interval) AS c;
 END $$;
 COMMENT ON FUNCTION @extschema@.job_wait_for_any(bigint, uuid, text[], qlog_interval) IS
-'Like job_wait_for, for the first of several events. Each replay gets the same winner.
+'Like job_wait_for, but waits for the first of several events.
+Each replay of the job gets the same event.
 If the state is waiting, commit and call job_suspend with the returned name.';
 
 CREATE FUNCTION @extschema@.job_named_wait(
@@ -227,9 +229,9 @@ BEGIN
                       clock_timestamp() + timeout::text::interval) AS c;
 END $$;
 COMMENT ON FUNCTION @extschema@.job_named_wait(bigint, uuid, text, text[], qlog_interval) IS
-'Like job_wait_for_any, but the wait is known by its own name and not by its events.
+'Like job_wait_for_any, but the wait is identified by its own name and not by its events.
 So a job can wait for the same event again after a timeout.
-It warns if it returns an event that has already won another wait.';
+The call warns if it returns an event that has already ended another wait.';
 
 SET LOCAL search_path = pg_catalog, pg_temp;
 
@@ -292,7 +294,9 @@ EXCEPTION
         RETURN release(lease_id, message_id, '250 ms');
 END $$;
 COMMENT ON FUNCTION @extschema@.job_suspend(bigint, uuid, text) IS
-'Releases a job until its sleep, wait or step''s backoff of this name ends, which costs no attempt.
+'Releases a job until the named sleep or wait ends, or until the named step is due for a
+  retry.
+This does not count as an attempt.
 Returns 1, or 0 if the lease is gone.';
 
 
@@ -385,5 +389,7 @@ CREATE FUNCTION @extschema@.job_send(
     queue text, message_id uuid, name text, payload json DEFAULT NULL,
     consumer_group text DEFAULT NULL) RETURNS text LANGUAGE c AS '$libdir/qlog', 'qlog_jobs_send';
 COMMENT ON FUNCTION @extschema@.job_send(text, uuid, text, json, text) IS
-'Sends an event to a job at COMMIT, and wakes the job if it waits for that name.
-Returns sent, duplicate, late, dead, over or unknown. It needs push, pop or manage.';
+'Sends an event to a job at COMMIT, and wakes the job if it waits for an event of that
+  name.
+Returns sent, duplicate, late, dead, over or unknown.
+It needs the privilege push, pop or manage.';

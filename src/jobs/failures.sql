@@ -61,8 +61,10 @@ BEGIN ATOMIC
 END;
 COMMENT ON FUNCTION @extschema@.job_fail_step(
     bigint, uuid, text, text, text, int, qlog_interval, qlog_interval) IS
-'Counts a failed try of a step. If the state is retrying, commit and call job_suspend.
-If it is failed, the failure is stored, and each replay of the job gets it.';
+'Counts a failed try of a step.
+If the returned state is "retrying", commit and call job_suspend.
+If the state is "failed", the failure is stored, and each replay of the job gets that
+  failure.';
 
 SET LOCAL search_path = pg_catalog, pg_temp;
 
@@ -118,5 +120,6 @@ BEGIN
     RETURN step.is_renewed;
 END $$;
 COMMENT ON FUNCTION @extschema@.job_give_up(bigint, uuid, text, text) IS
-'Rejects a job that has not caught the stored failure of this step. Returns true if a redrive gives
-the step new tries, which it does unless the job has done or tried another step since.';
+'Rejects a job that has not caught the stored failure of the named step.
+Returns true if a redrive will give the step new tries.
+A redrive does so unless the job has done or tried another step since the failure.';

@@ -90,8 +90,10 @@ BEGIN
     RETURN id;
 END $$;
 COMMENT ON FUNCTION @extschema@.flow_open(text, json, text, text, interval) IS
-'Opens a flow and returns its id. Push its members in the same transaction.
-The queue, payload and partition are those of the follow-up.';
+'Opens a flow and returns its id.
+Push its members in the same transaction.
+The queue, payload and partition are those of the follow-up, the message that is pushed
+  when the flow finishes.';
 
 CREATE FUNCTION @extschema@.flow_set(
     flow_id uuid, deadline timestamptz DEFAULT NULL, headers json DEFAULT NULL)
@@ -120,7 +122,9 @@ BEGIN
     RETURN flow_id;
 END $$;
 COMMENT ON FUNCTION @extschema@.flow_set(uuid, timestamptz, json) IS
-'Gives a flow a deadline, or its follow-up headers, and returns its id. NULL changes nothing.
+'Sets the deadline of a flow or the headers of its follow-up, and returns the id of the
+  flow.
+A NULL argument changes nothing.
 Call it in the transaction that opens the flow.';
 
 -- Adds the headers that tell a follow-up of its flow.
@@ -360,7 +364,7 @@ END $$;
 COMMENT ON FUNCTION @extschema@.flow_push_batch(
     uuid, text, text[], text[], text[], text[], timestamptz, interval, interval, text, text) IS
 'Pushes messages as queue_push_batch does, and makes them members of a flow.
-The flow waits for the given consumer group, or for all that the queue has now.';
+The flow waits for the given consumer group, or for all groups that the queue has now.';
 
 CREATE OR REPLACE FUNCTION @extschema@.flow_push(
     flow_id uuid, queue text, payload json, partition text DEFAULT NULL, dedup_id text DEFAULT NULL,
@@ -432,7 +436,8 @@ BEGIN
     RETURN true;
 END $$;
 COMMENT ON FUNCTION @extschema@.flow_continue(uuid) IS
-'Lets a flow finish although members have failed. Returns false if it has ended.';
+'Lets a flow finish although members have failed.
+Returns false if the flow has already ended.';
 
 -- Deletes the messages of pending members: of all, or of those with these ids. A running job whose
 -- message is deleted cannot commit.
@@ -505,5 +510,5 @@ BEGIN
     RETURN true;
 END $$;
 COMMENT ON FUNCTION @extschema@.flow_cancel(uuid) IS
-'Ends a flow without its follow-up, and deletes its unfinished members, at COMMIT.
-Returns false if it has ended.';
+'Ends a flow at COMMIT without pushing its follow-up, and deletes its unfinished members.
+Returns false if the flow has already ended.';

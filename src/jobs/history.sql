@@ -138,8 +138,10 @@ BEGIN ATOMIC
     WHERE r.kind <> 'late event'; -- Its wait shows it.
 END;
 COMMENT ON FUNCTION @extschema@.job_history(text, uuid, text) IS
-'Lists the steps, sleeps and waits of a job, oldest first, with their times, tries and last errors.
-A finished job has them if its worker has called job_keep_steps. It needs the privilege pop.';
+'Lists the steps, sleeps and waits of a job, oldest first, with their times, tries and
+  last errors.
+A finished job still has these records if its worker has called job_keep_steps.
+The caller needs the privilege pop.';
 
 CREATE FUNCTION @extschema@.job_steps(queue text, message_id uuid, consumer_group text DEFAULT NULL)
 RETURNS TABLE (kind text, name text, state text, result json, deadline timestamptz,
@@ -152,7 +154,8 @@ BEGIN ATOMIC
 END;
 COMMENT ON FUNCTION @extschema@.job_steps(text, uuid, text) IS
 'Lists the sleeps and events of a job, and its steps that are done, oldest first.
-job_history shows more. It needs the privilege pop.';
+job_history shows more.
+The caller needs the privilege pop.';
 
 CREATE FUNCTION @extschema@.job_long_jobs(
     queue text DEFAULT NULL, last_step text DEFAULT NULL, waits_for text DEFAULT NULL,
@@ -198,7 +201,8 @@ BEGIN
     ORDER BY s.message_id, s.consumer_group LIMIT max_rows;
 END $$;
 COMMENT ON FUNCTION @extschema@.job_long_jobs(text, text, text, uuid, text, int, text) IS
-'Lists a page of the jobs that have records, with the last step of each and what it waits for.
+'Lists a page of the jobs that have stored steps, sleeps, waits or events.
+Each row shows the last step of a job and what the job waits for.
 A role sees the queues on which it has the privilege pop.';
 
 CREATE VIEW @extschema@.job_removals WITH (security_barrier) AS
@@ -210,5 +214,6 @@ CREATE VIEW @extschema@.job_removals WITH (security_barrier) AS
         -- A restored job is not listed, even before upkeep has come by.
         AND NOT _qlog_jobs.has_message(q.queue, r.message_id, r.consumer_group);
 COMMENT ON VIEW @extschema@.job_removals IS
-'Lists for a day each long job that was removed halfway, with its last step.
-A job appears once job_upkeep has noticed. A role sees the queues on which it has the privilege pop.';
+'Lists each long job that was removed before it finished, with its last step.
+A job appears once job_upkeep has noticed the removal, and stays listed for a day.
+A role sees the queues on which it has the privilege pop.';

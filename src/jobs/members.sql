@@ -147,7 +147,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION @extschema@.flow_members(uuid) IS
 'Lists the members of a flow with their states and results, in the order of their ids.
-A role sees those in queues on which it has the privilege pop.';
+A role sees the members in queues on which it has the privilege pop.';
 
 
 ---- The state of a flow
@@ -194,8 +194,9 @@ CREATE OR REPLACE VIEW @extschema@.job_flows WITH (security_invoker) AS
         f.opened_at, f.ended_at, f.follow_up_id, f.deadline, f.stopped_by, f.held_since
     FROM _qlog_jobs.flows_to_read AS f;
 COMMENT ON VIEW @extschema@.job_flows IS
-'Shows the counts of each flow, and what holds it.
-A role sees a flow if it has a privilege on the queue of the follow-up, and pg_monitor sees all.';
+'Shows the member counts of each flow, and what an open flow is waiting for.
+A role sees a flow if it has a privilege on the queue of the follow-up, and pg_monitor
+  sees all.';
 
 -- A subscriber is meant to leave the flows of its publisher alone, so those do not count.
 CREATE VIEW @extschema@.job_held_flows WITH (security_barrier) AS
@@ -240,5 +241,6 @@ BEGIN
     END LOOP;
 END $$;
 COMMENT ON PROCEDURE @extschema@.flow_wait(uuid, interval, text, text, uuid) IS
-'Waits until a flow is finished, cancelled or unknown, or the time is over, and returns its state.
-It commits between its looks, so it does not work in a transaction block.';
+'Waits until a flow is finished, cancelled or unknown, or the wait times out, and returns
+  the state of the flow.
+It commits between polls, so it does not work in a transaction block.';

@@ -21,7 +21,8 @@ CREATE OR REPLACE VIEW @extschema@.job_outcomes WITH (security_invoker) AS
     FROM _qlog_jobs.outcomes_to_list AS o JOIN _qlog_jobs.queues AS q USING (queue_id)
     WHERE q.may_read AND o.expires_at > statement_timestamp();
 COMMENT ON VIEW @extschema@.job_outcomes IS
-'Has a row for each job that a consumer group has finished with an outcome, until it expires.
+'Has a row for each job that a consumer group has finished with an outcome, until the
+  outcome expires.
 A role sees the queues on which it has the privilege pop.';
 
 -- For a lookup by id. OFFSET 0 makes it check only the queues of the rows that it finds.
@@ -109,9 +110,11 @@ CREATE OR REPLACE FUNCTION @extschema@.job_ack_batch(
 RETURNS bigint LANGUAGE c AS '$libdir/qlog', 'qlog_jobs_ack';
 COMMENT ON FUNCTION @extschema@.job_ack_batch(
     text, bigint, uuid[], text[], int[], text[], float8[], text, interval, boolean) IS
-'Acknowledges jobs of one lease and stores their outcomes at COMMIT, and returns their number.
-They count for the queue and the group of the lease.
-The caller supplies what job_ack looks up, which makes it much faster.';
+'Acknowledges jobs of one lease and stores their outcomes at COMMIT, and returns the
+  number of jobs.
+The outcomes belong to the queue and the consumer group of the lease.
+The caller supplies the values that job_ack looks up, which makes this function much
+  faster.';
 
 CREATE OR REPLACE FUNCTION @extschema@.job_ack(
     lease_id bigint, message_id uuid, result text DEFAULT NULL, keep interval DEFAULT NULL,
@@ -141,5 +144,6 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION @extschema@.job_ack(bigint, uuid, text, interval, boolean) IS
 'Acknowledges a job and stores its outcome at COMMIT.
-Returns 1, or 0 if the lease is gone or the result cannot be stored, which rejects the job.
+Returns 1, or 0 if the lease is gone or the result cannot be stored.
+A job whose result cannot be stored is rejected.
 With strict, both cases raise an error instead.';

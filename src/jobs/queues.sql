@@ -123,7 +123,8 @@ CREATE VIEW _qlog_jobs.queues AS
 CREATE OR REPLACE VIEW @extschema@.job_queues WITH (security_invoker) AS
     SELECT queue, queue_id FROM _qlog_jobs.queues WHERE may_see;
 COMMENT ON VIEW @extschema@.job_queues IS
-'Lists the ids under which job_outcomes indexes each queue. A queue can have several.';
+'Lists the ids under which job_outcomes indexes each queue.
+A queue can have several ids.';
 
 -- Returns all ids of the queue with this id of qlog's.
 CREATE FUNCTION _qlog_jobs.ids_of(of_queue bigint) RETURNS int[] LANGUAGE plpgsql STABLE AS $$

@@ -58,7 +58,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION @extschema@.job_report(text, uuid, json, text) IS
 'Stores the progress of a running job, or returns false if it is not running.
-Call it outside the job''s transaction, so that others see it at once.';
+Call it outside the job''s transaction, so that others see the progress at once.';
 
 
 ---- Status
@@ -201,8 +201,9 @@ BEGIN
     finished_at := outcome.finished_at;
 END $$;
 COMMENT ON FUNCTION @extschema@.job_status(text, uuid, text) IS
-'Tells whether a job is delayed, ready, running, retrying, dead, done or unknown,
-and of a long job its steps and what it waits for. It needs the privilege pop.';
+'Tells whether a job is delayed, ready, running, retrying, dead, done or unknown.
+For a long job, it also shows the steps and what the job waits for.
+It needs the privilege pop.';
 
 -- A procedure that commits can have no SET clause. It runs with the caller's rights and search path,
 -- so it names the schema of each type, function and operator.
@@ -229,5 +230,6 @@ BEGIN
     END LOOP;
 END $$;
 COMMENT ON PROCEDURE @extschema@.job_wait(text, uuid, interval, text, text, json, text) IS
-'Waits until a job is done, dead or unknown, or the time is over, and returns its state.
-It commits between its looks, so it does not work in a transaction block.';
+'Waits until a job is done, dead or unknown, or the wait times out, and returns the state
+  of the job.
+It commits between polls, so it does not work in a transaction block.';

@@ -189,8 +189,10 @@ BEGIN
     END LOOP;
 END $$;
 COMMENT ON FUNCTION @extschema@.job_resume(bigint, uuid) IS
-'Like job_records, for a worker that knows neither job_fail_step nor job_wait_for_any.
-If the job has used those, it releases the job for 5 seconds and raises QL004.';
+'Like job_records, but for a worker that supports neither job_fail_step nor
+  job_wait_for_any.
+If the job has used either function, the call releases the job for 5 seconds and raises
+  QL004.';
 
 CREATE FUNCTION @extschema@.job_has_progressed(lease_id bigint, message_id uuid) RETURNS boolean
 LANGUAGE c STRICT AS '$libdir/qlog', 'qlog_jobs_has_progressed';
@@ -220,8 +222,10 @@ BEGIN ATOMIC
     SELECT _qlog_jobs.renumber_attempt(_qlog_jobs.start_afresh(lease_id, message_id));
 END;
 COMMENT ON FUNCTION @extschema@.job_reset_attempts(bigint, uuid) IS
-'Makes the next delivery of a job attempt 1, if this one ends with job_suspend or queue_release.
-Call it after a step, so that only failures without progress add up.';
+'Makes the next delivery of a job count as attempt 1, if the current delivery ends with
+  job_suspend or queue_release.
+Call it after a step, so that only the failures since the last progress count toward
+  retry_limit.';
 
 
 ---- Removing the records
@@ -280,7 +284,8 @@ BEGIN
     PERFORM @extschema@.job_forget_steps(lease_id, message_id);
 END $$;
 COMMENT ON FUNCTION @extschema@.job_keep_steps(bigint, uuid) IS
-'Like job_forget_steps, but job_history shows the records for as long as the outcome lasts.';
+'Like job_forget_steps, but keeps the records for job_history until the job''s outcome
+  expires.';
 
 CREATE VIEW _qlog_jobs.steps_to_delete WITH (security_barrier) AS
     SELECT message_id, consumer_group, queue_id FROM _qlog_jobs.steps AS s
@@ -314,7 +319,8 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION @extschema@.job_restart(text, uuid, text) IS
 'Starts a dead job afresh: deletes its steps, sleeps and events, and redrives it.
-Returns false if the job is no dead letter. It needs the privilege manage.';
+Returns false if the job is not a dead letter.
+It needs the privilege manage.';
 
 
 ---- Long jobs in a handler, whose function cannot answer its lease

@@ -451,5 +451,6 @@ BEGIN
 END $$;
 COMMENT ON PROCEDURE @extschema@.job_upkeep() IS
 'Pushes the follow-ups that are due, and deletes what has expired.
-The runners call it, and the server does its work in a database with a handler or a schedule.
-Elsewhere, call it about once a second, outside a transaction block.';
+The runners call it, and the server does the same work in each database that has a
+  handler or a schedule.
+If neither applies, call it about once a second, outside a transaction block.';
