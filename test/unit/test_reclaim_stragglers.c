@@ -39,6 +39,24 @@ test_rewrites_follow_each_other(void)
 	reclaiming_end();
 }
 
+/* While no checkpoint can be stored, as during a base backup, the files that wait for a rewrite are not read again. */
+static void
+test_stalled_rewrites_rest(void)
+{
+	reclaiming_begin();
+	qc_retain_range(run.st, qc_partition_by_id(run.st, 101), 300, 390, false);
+	rec.no_checkpoint = true;
+	for (int pass = 0; pass < 2; pass++)
+		CHECK_U64(reclaiming_pass(), QC_OK);
+	CHECK_U64(rec.report.looked, 0);
+
+	rec.no_checkpoint = false;
+	reclaiming_checkpoint();
+	CHECK_U64(reclaiming_pass(), QC_OK);
+	CHECK_U64(rec.report.rewritten, 2);
+	reclaiming_end();
+}
+
 /* A file that is too small for a rewrite is read again when its witness is finished, or after an eighth of the timeout. */
 static void
 test_small_files_rest(void)
@@ -112,6 +130,7 @@ int
 main(void)
 {
 	UNIT_RUN(test_rewrites_follow_each_other);
+	UNIT_RUN(test_stalled_rewrites_rest);
 	UNIT_RUN(test_small_files_rest);
 	UNIT_RUN(test_dropped_logs_are_forgotten);
 	UNIT_RUN(test_closed_bytes);
