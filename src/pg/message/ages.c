@@ -18,7 +18,10 @@
 /* A further frame of a record costs a fraction of a read. */
 #define FRAMES_PER_READ		64
 
-/* A view reads only the header of a larger record. Such a record has a single message. */
+/* A large message costs a further read for each so many bytes. */
+#define BYTES_PER_READ		4096
+
+/* Of a record that is known to be larger, a view reads only the header. Such a record has a single message. */
 #define AGE_RECORD_BYTES	(256 * 1024)
 
 static int64 frames_left = 0;
@@ -35,9 +38,18 @@ qlog_ages_may_read(void)
 	return frames_left >= FRAMES_PER_READ;
 }
 
+/* Has the group fewer dead letters than it was ever given? The caller holds the state lock. */
+static bool
+ages_may_have_redriven(const QcGroup *group)
+{
+	const QcPartition *letters = group->dead_partition == 0 ? NULL : qc_resident_by_id(qlog_state, group->dead_partition);
+
+	return letters != NULL && letters->visible < letters->next;
+}
+
 /*
- * Is it worth reading the group's frames? Another group must have had dead letters, which may have been redriven
- * to it alone. The caller holds the state lock.
+ * Is it worth reading the group's frames? That is so only if dead letters may have been redriven to another group
+ * alone. The caller holds the state lock.
  */
 static bool
 ages_may_meet_copies(const QcQueue *queue, const QcGroup *group)
@@ -48,7 +60,7 @@ ages_may_meet_copies(const QcQueue *queue, const QcGroup *group)
 	for (const QcGroup *other = QC_AT(qlog_state, QcGroup, queue->groups); other != NULL;
 		 other = QC_AT(qlog_state, QcGroup, other->next))
 	{
-		if (other != group && other->dead_partition != 0)
+		if (other != group && ages_may_have_redriven(other))
 			return true;
 	}
 	return false;
@@ -176,6 +188,7 @@ ages_read_frame(const QlogLocation *loc, QcMessage *message, int64 *pushed_at)
 	record = qlog_fetch_record();
 	frames_left -= record.log == previous.log && record.file == previous.file && record.position == previous.position ?
 		1 : FRAMES_PER_READ;
+	frames_left -= FRAMES_PER_READ * (int64) (message->data_len / BYTES_PER_READ);
 	return true;
 }
 
