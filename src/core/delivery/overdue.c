@@ -141,7 +141,11 @@ overdue_note_stopped(QcState *st, const QcGroup *group, QcOverdue *walk, QcCandi
 		const QcPartition *partition = qc_resident_by_id(st, claim->partition);
 		const QcCursor *cursor = partition == NULL ? NULL : qc_cursor_of(st, partition, group);
 
-		if (cursor != NULL && cursor->stopped && cursor->nflights == 0 && !cursor->throttled)
+		if (cursor == NULL || !cursor->stopped || cursor->nflights > 0 || cursor->throttled)
+			continue;
+
+		/* The holder of a lock may be a long job, so only a message behind the locks is waiting. */
+		if (qc_claim_last_end(st, partition->id, partition->stable) < partition->stable)
 			overdue_note_cursor(st, walk, found, cursor);
 	}
 }

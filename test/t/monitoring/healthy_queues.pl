@@ -78,6 +78,21 @@ subtest 'a long job with a committed pop' => sub {
 	$worker->close;
 };
 
+subtest 'a long job that holds its message with a lock' => sub {
+	my $worker = QlogWire->to($node, user => 'app');
+	my $is_behind = "select behind > '0' from qlog_stat_backlog where queue = $q";
+
+	stage();
+	push_many(1, q{partition => 'ann'});
+	$worker->value("begin; select 1 from qlog_messages where queue = $q for update");
+	as('app', "select queue_pop($q)");
+	is($node->sql($is_behind), 'f', 'the locked message does not count as waiting');
+	push_many(1, q{partition => 'ann'});
+	as('app', "select queue_pop($q)");
+	is($node->sql($is_behind), 't', 'a message behind the lock counts as waiting');
+	$worker->value('rollback');
+};
+
 subtest 'sleeping jobs' => sub {
 	stage();
 	push_many(90);
