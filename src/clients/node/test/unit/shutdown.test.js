@@ -22,14 +22,15 @@ const stopping = {
 };
 
 /** Runs for 200 seconds. A pop takes a quarter of a second, and its job cannot connect. */
-async function run({ shutdownEndsAt, loginMs = 0 }) {
+async function run({ shutdownBeginsAt = 0, shutdownEndsAt, loginMs = 0 }) {
+  const isShuttingDown = () => nowMs >= shutdownBeginsAt && nowMs < shutdownEndsAt;
   const times = { pops: [], probes: [] };
   const servers = new Servers([{}], () => {}, stopping);
   servers.connections.add({ server: 0, session: {} });
   servers.open = async () => {
     times.probes.push(nowMs);
     await clock.sleep(loginMs);
-    if (nowMs < shutdownEndsAt) throw Object.assign(new Error('shutting down'), { code: '57P03' });
+    if (isShuttingDown()) throw Object.assign(new Error('shutting down'), { code: '57P03' });
     return { close() {} };
   };
   const popper = new Popper({ servers, stopping, pool: {}, settings: { queues: [] } }, {});
@@ -39,6 +40,7 @@ async function run({ shutdownEndsAt, loginMs = 0 }) {
     times.pops.push(nowMs);
     await clock.sleep(250);
     servers.mayBeShuttingDown = true;
+    servers.heardOfShutdown = isShuttingDown();
   };
   nowMs = 0;
   await popper.loop();
@@ -65,4 +67,9 @@ test('refusals of another server cost no pop, and at most a probe a second', asy
 test('logins that hang leave the time to the pops', async () => {
   const { pops, probes } = await run({ shutdownEndsAt: 0, loginMs: 5000 });
   assert.deepEqual([probes.length, pops.length], [2, 760]);
+});
+
+test('a slow probe does not hide a later shutdown', async () => {
+  const { pops } = await run({ shutdownBeginsAt: 10_000, shutdownEndsAt: Infinity, loginMs: 5000 });
+  assert.equal(pops.at(-1), 9750);
 });

@@ -19,6 +19,7 @@ class Popper(popping.Popper):
         self._is_prepared = True
         self.now = 0.0
         self.shutdown_ends_at = shutdown_ends_at
+        self.shutdown_begins_at = 0.0
         self.login_takes = login_takes
         self.pops: list[float] = []
         self.probes: list[float] = []
@@ -34,12 +35,16 @@ class Popper(popping.Popper):
     def probe(self, _: object) -> bool:
         self.probes.append(self.now)
         self.sleep(self.login_takes)
-        return self.now < self.shutdown_ends_at
+        return self.is_shutting_down()
+
+    def is_shutting_down(self) -> bool:
+        return self.shutdown_begins_at <= self.now < self.shutdown_ends_at
 
     def _pop_into_backlog(self, *_: object) -> Any:
         self.pops.append(self.now)
         self.sleep(0.25)
         self._servers.may_be_shutting_down = True
+        self._servers.heard_of_shutdown = self.is_shutting_down()
         return {}, True
 
 
@@ -69,3 +74,10 @@ def test_logins_that_hang_leave_the_time_to_the_pops() -> None:
     popper.run()
     assert len(popper.probes) == 2
     assert len(popper.pops) == 760
+
+
+def test_a_slow_probe_does_not_hide_a_later_shutdown() -> None:
+    popper = Popper(shutdown_ends_at=3600, login_takes=5)
+    popper.shutdown_begins_at = 10
+    popper.run()
+    assert popper.pops[-1] == 9.75
