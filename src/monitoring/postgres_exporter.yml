@@ -52,7 +52,7 @@ qlog_queue:
     - delayed: {usage: GAUGE, description: "Messages that wait for their delivery time or for a retry."}
     - dead: {usage: GAUGE, description: "Dead letters."}
     - waiting: {usage: GAUGE, description: "Sessions that wait for messages."}
-    - oldest_ready_age_seconds: {usage: GAUGE, description: "Age of the message that the default group receives next."}
+    - oldest_ready_age_seconds: {usage: GAUGE, description: "Age of the message that the default group receives next. Without a default group, the highest such age among the named groups."}
     - bytes: {usage: GAUGE, description: "Size of the log of the queue, which other queues may share."}
     - live_bytes: {usage: GAUGE, description: "Size of the unfinished messages and dead letters."}
     - memory_bytes: {usage: GAUGE, description: "State memory that the queue holds."}
