@@ -72,6 +72,7 @@ def describe_setup() -> dict[str, str | int]:
         "cores": len(os.sched_getaffinity(0)), "cpu": models[0] if models else os.uname().machine,
         "memory": os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") >> 30,
         "file system": subprocess.check_output(["df", "--output=fstype", WORK], text=True).split()[-1], "secs": SECS, "reps": REPS}
+    setup["commit"] = os.environ.get("COMMIT") or "unknown"
     if has_redis():
         setup["redis"] = re.findall(r"v=(\S+)", subprocess.check_output(["redis-server", "--version"], text=True))[0]
     return setup

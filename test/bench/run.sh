@@ -94,6 +94,7 @@ checkpoint_timeout = 30min
 autovacuum_naptime = 10s
 jit = off
 CONF
+commit=$(git describe --always --dirty 2>/dev/null)
 settings=()
 for name in SECS REPS STEADY_SECS STEADY_RATE LARGEST QLOG_NODE QLOG_BROKERS; do
   [ -z "${!name:-}" ] || settings+=("$name=${!name}")
@@ -117,7 +118,7 @@ run_case() {
   sed -i '/^qlog\./d' "$private/c/data/postgresql.conf"    # qlog runs with its defaults, unlike in the tests
   cluster_start "$private/c" || { tail -20 "$private/c/server.log"; exit 1; }
   sync -f "$private"
-  as_user -C "$private/c" TMPDIR="$private/c" PGHOST="$private/c" PGUSER=postgres PGDATABASE=postgres PGDATA="$private/c/data" "${settings[@]}" \
+  as_user -C "$private/c" COMMIT="$commit" TMPDIR="$private/c" PGHOST="$private/c" PGUSER=postgres PGDATABASE=postgres PGDATA="$private/c/data" "${settings[@]}" \
     timeout --foreground "$2" python3 -u "$private/bench.py" "$1" | tee "$results/$1.txt"
   status=${PIPESTATUS[0]}
   [ "$status" -eq 0 ] && cp "$private/c/results.json" "$results/$1.json" && echo "$1" >>"$finished"
