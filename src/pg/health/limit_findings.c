@@ -122,15 +122,15 @@ findings_limit_hint(const Health *health, const QlogLimit *limit)
 static void
 findings_add_removal(Health *health, const QlogLimit *limit)
 {
-	uint32		ngroups = findings_copy_queue(limit->queue).ngroups;
+	QcQueue		queue = findings_copy_queue(limit->queue);
 	const char *step = "Let the consumers keep up.";
 
-	if (ngroups == 0)
+	if (queue.ngroups == 0)
 		return;
 
-	if (health->queue->flags & QC_QUEUE_NO_POP)
+	if (queue.flags & QC_QUEUE_NO_POP)
 		step = psprintf("Pops are paused. %s", qlog_remedy_resume(health, "pop"));
-	else if (ngroups > 1)
+	else if (queue.ngroups > 1)
 	{
 		/* The removal may have left no lag, but a forgotten group has not polled either. */
 		step = "Serve the group that has the largest lag or no recent last_poll in qlog_stat_consumer_groups. If it is "
