@@ -252,7 +252,7 @@ Errors: 23505 (another message has its number), and those of queue_import.';
 COMMENT ON FUNCTION qlog_finish_move() IS
 'Declares that this database needs none of the messages that a restore or an upgrade has
   left behind, and returns the number of their queues.
-Queues that qlog refused to serve because they were left behind start empty, even if the
+If qlog has refused to serve any of those queues, they start empty, even if the
   transaction rolls back.
 The call also lets copied handlers and schedules run, if the caller may become the role
   that owns them.
@@ -299,7 +299,8 @@ Errors: 42501 (not a superuser), 55000 (not a coordinator), 42P06 (an ordinary r
   the schema _qlog_citus), 25006, 57P03.';
 COMMENT ON FUNCTION qlog_repair(text, boolean) IS
 'Gives up the unreadable messages of a queue and returns the queue to service.
-With a NULL queue, it repairs the damage that made qlog refuse to start.
+If qlog has refused to start, a call with a NULL queue discards the data that must be
+  given up for qlog to start.
 By default it only reports what it would do; if dry_run is false, it acts at once, even
   if the transaction rolls back.
 Errors: 42704, 42501 (not a superuser), 22004 (NULL queue while qlog is in service),

@@ -230,7 +230,8 @@ COMMENT ON PROCEDURE @extschema@.job_upkeep() IS
 'Pushes the follow-ups that are due, and deletes what has expired.
 The runners call it, and the server does the same work in each database that has a
   handler or a schedule.
-If neither applies, call it about once a second, outside a transaction block.';
+Without a runner, a handler or a schedule, call it about once a second, outside a
+  transaction block.';
 
 -- These routines have an argument of a type in qlog's schema.
 SELECT set_config('search_path', extnamespace::regnamespace::text || ', pg_temp', true)

@@ -453,4 +453,5 @@ COMMENT ON PROCEDURE @extschema@.job_upkeep() IS
 'Pushes the follow-ups that are due, and deletes what has expired.
 The runners call it, and the server does the same work in each database that has a
   handler or a schedule.
-If neither applies, call it about once a second, outside a transaction block.';
+Without a runner, a handler or a schedule, call it about once a second, outside a
+  transaction block.';
