@@ -137,7 +137,7 @@ def origin(case: str) -> str:
 
     # The server and the machine are named again only if they differ from those under "Method".
     place = "" if server in method and machine in method else f" and {server} on {machine}"
-    return f"These figures are from qlog {setup['qlog']}{place}.{trial_warning(setup)}"
+    return f"These figures are from qlog {setup['qlog']} at commit {setup['commit']}{place}.{trial_warning(setup)}"
 
 
 def ceilings_block() -> str:
@@ -296,10 +296,12 @@ def shape_blocks() -> dict[str, str]:
 
 def call_blocks() -> dict[str, str]:
     setup, steady = RESULTS["setup"], RESULTS["steady"]
+    commits = " and ".join(sorted({each["commit"] for each in SETUPS.values()}))
     absent = [name for name, side in (("pgmq", "pgmq"), ("PgQue", "pgque"), ("Redis", "redis")) if side not in RESULTS["push 1"]]
     redis = f", Redis {setup['redis']}" if "redis" in setup else ""
     return {
-        "setup": (f"The run had qlog {setup['qlog']}, PostgreSQL {setup['postgres']}{redis}, {setup['file system']} and {setup['memory']} GB of memory. "
+        "setup": (f"The run had qlog {setup['qlog']} at commit {commits}, PostgreSQL {setup['postgres']}{redis}, "
+                  f"{setup['file system']} and {setup['memory']} GB of memory. "
                   f"Servers and clients shared {setup['cores']} cores of the processor \"{setup['cpu']}\".\n"
                   f"The systems took {setup['reps']} turns each, of {setup['secs']} s after a second of warming up."
                   + trial_warning(setup)
