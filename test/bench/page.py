@@ -145,8 +145,8 @@ def ceilings_block() -> str:
     job = next(iter(shapes.values()))
     rows = ([name, *(" / ".join(map(rounded, times)) for times in shape["us"].values()), shape["first"], rounded(shape["ceiling"])]
             for name, shape in shapes.items())
-    return (table(["work", *(f"{section}, µs" for section in job["us"]), "comes first", "upper bound, messages a second"], rows)
-            + f"\n\nFor whole jobs, the {job['first']} comes first. {origin('ceilings')}")
+    return (table(["work", *(f"{section}, µs" for section in job["us"]), "bottleneck", "upper bound, messages a second"], rows)
+            + f"\n\nFor whole jobs, the {job['first']} is the bottleneck. {origin('ceilings')}")
 
 
 def neighbours_block() -> str:
@@ -157,7 +157,8 @@ def neighbours_block() -> str:
     rows = [["nothing else runs", *cells(RESULTS["beside_fan_out: alone"])],
             *([label, *cells(RESULTS[f"{case}: beside them"])] for case, label in NEIGHBOURS.items())]
     return (table(["meanwhile", "median pop, ms", "longest pop of a run, ms"], rows)
-            + f"\n\nWrite calls of the first pop after a statement has pushed to 1,000 queues: {RESULTS['beside_fan_out: writes']:,}. {origin('beside_herd')}")
+            + f"\n\nAfter a statement has pushed to 1,000 queues, the next pop makes {RESULTS['beside_fan_out: writes']:,} system calls that write. "
+            + origin("beside_herd"))
 
 
 def calls_block() -> str:
@@ -188,7 +189,7 @@ def countdowns_block() -> str:
 
 def tenants_block() -> str:
     figures = RESULTS["tenants"]
-    rows = [["three at once: jobs that run before a second tenant's first, behind 100,000", str(figures["jobs before the second tenant"])],
+    rows = [["jobs that run before tenant B's first, if tenant A has 100,000 waiting and the limit is 3", str(figures["jobs before the second tenant"])],
             ["50 keys at two a second: deliveries for each job", f"{figures['deliveries for each job']:.2f}"],
             ["the time of a pop among 100,000 throttled keys vs. that among 100", against("pops among throttled keys", "few", "many")]]
     return table(["figure", "qlog"], rows) + f"\n\n{origin('tenants')}"
@@ -246,7 +247,7 @@ def waiting_block() -> str:
     head = ["waiting work", "number", "fresh jobs a second vs. an empty server", "longest pop during a purge, ms", "from a kill to the first pop, s"]
     due = RESULTS["all due"]
     return (table(head, rows)
-            + f"\n\nWhen {due['count']:,} retries with a key and a reason each fall due together, all are ready after {rounded(due['seconds'])} s. "
+            + f"\n\nWhen {due['count']:,} retries, each with a key and a reason, become due together, all are ready after {rounded(due['seconds'])} s. "
             + f"The other queue's longest pop takes {rounded(due['pop'])} ms meanwhile.\n{origin('waiting')}")
 
 
@@ -290,8 +291,8 @@ def shape_blocks() -> dict[str, str]:
         "shapes": table(["work", "messages a second", "vs. the table", "vs. pgmq", "vs. PgQue", "vs. Redis"],
                         ([label, rate(at, side), *(against(at, side, peer) for peer in ("table", "pgmq", "pgque", "redis"))]
                          for label, at, side in SHAPES + STANDBY)) + f"\n\n{origin('push')}",
-        "commit": (f"A lone client makes {rate('push 1', 'smallest commit')} of the smallest durable commits a second, "
-                   "which only write an empty record to the WAL.")}
+        "commit": (f"For comparison, one client makes {rate('push 1', 'smallest commit')} durable commits a second "
+                   "if each writes only an empty record to the WAL.")}
 
 
 def call_blocks() -> dict[str, str]:
@@ -300,10 +301,10 @@ def call_blocks() -> dict[str, str]:
     absent = [name for name, side in (("pgmq", "pgmq"), ("PgQue", "pgque"), ("Redis", "redis")) if side not in RESULTS["push 1"]]
     redis = f", Redis {setup['redis']}" if "redis" in setup else ""
     return {
-        "setup": (f"The run had qlog {setup['qlog']} at commit {commits}, PostgreSQL {setup['postgres']}{redis}, "
+        "setup": (f"The measurements used qlog {setup['qlog']} at commit {commits}, PostgreSQL {setup['postgres']}{redis}, "
                   f"{setup['file system']} and {setup['memory']} GB of memory. "
                   f"Servers and clients shared {setup['cores']} cores of the processor \"{setup['cpu']}\".\n"
-                  f"The systems took {setup['reps']} turns each, of {setup['secs']} s after a second of warming up."
+                  f"The systems took turns. Each ran {setup['reps']} times for {setup['secs']} s, after a second of warming up."
                   + trial_warning(setup)
                   + "".join(f" {name} was not at hand and is left out." for name in absent)),
         "layouts": table(["pushes to", "vs. the table"], ([label, against(at, side, "table")] for label, at, side in LAYOUTS)),
@@ -414,7 +415,7 @@ def main(directory: str) -> None:
         if "steps: empty" in RESULTS:
             texts["steps"] = f"{pairs(STEPS)}\n\n{origin('worker_steps')}"
         if "overhead" in RESULTS:
-            texts["overhead"] = (f"Statements without queues take up to {max(RESULTS['overhead'].values()):.1%} more instructions than without the library. "
+            texts["overhead"] = (f"Loading qlog adds up to {max(RESULTS['overhead'].values()):.1%} to the instructions of statements without queues. "
                                  + origin("overhead"))
         if "push" in SETUPS:
             texts.update(shape_blocks())
