@@ -190,6 +190,24 @@ test_queues_of_a_release(void)
 	expect_fit(classes, 2, (15 << 20) / 288);
 }
 
+/*
+ * Release 1.11 had 40% more for queues and groups, at five or twelve in a page, and kept 5% free. The worst case is a queue
+ * with nothing but its default partition. If a larger object fails here, give mem_own_pages more.
+ */
+static void
+test_queues_of_1_11(void)
+{
+	static const QcClass classes[] = {QC_CLASS_QUEUE, QC_CLASS_NAME32, QC_CLASS_PARTITION, QC_CLASS_NAME32,
+		QC_CLASS_GROUP, QC_CLASS_NAME32, QC_CLASS_CURSOR};
+	const uint32_t bytes = (15 << 20) / 20 * 19 + (16 << 20) / 5 * 2 - 7 * QC_PAGE_SIZE;
+	const uint32_t queue = 820 + 32 + 196 + 32;
+	const uint32_t group = 342 + 32 + 114;
+
+	expect_fit(classes, 4, bytes / queue);
+	expect_fit(classes, 7, bytes / (queue + group));
+	expect_fit(classes + 4, 2, bytes / (342 + 32));
+}
+
 int
 main(void)
 {
@@ -198,5 +216,6 @@ main(void)
 	UNIT_RUN(test_reserve_of_used_pages);
 	UNIT_RUN(test_few_pin_little);
 	UNIT_RUN(test_queues_of_a_release);
+	UNIT_RUN(test_queues_of_1_11);
 	return unit_end();
 }

@@ -194,7 +194,7 @@ static void
 test_delay_above_the_default_cap(void)
 {
 	begin(-1, QC_DAY, QC_HOUR, 101, 1);
-	qc_queue_by_id(m.st, 1)->options.set &= ~(1u << QC_OPT_RETRY_DELAY_MAX);
+	qc_queue_by_id(m.st, 1)->options.set &= ~QC_OPTION_BIT(QC_OPT_RETRY_DELAY_MAX);
 	for (uint32_t i = 1; i <= 2; i++)
 	{
 		CHECK_U64(machine_pop(&m, 1, 101, i, 1, true), 1);

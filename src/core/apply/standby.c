@@ -85,7 +85,7 @@ standby_empty_queue(QcState *st, QcQueue *queue)
 	if (queue->last_dedup > 0 && queue->last_dedup >= queue->options.value[QC_OPT_DEDUP_SINCE])
 	{
 		/* The records and the cells stay for a while, but their dedup ids must not count. */
-		queue->options.set |= 1u << QC_OPT_DEDUP_SINCE;
+		queue->options.set |= QC_OPTION_BIT(QC_OPT_DEDUP_SINCE);
 		queue->options.value[QC_OPT_DEDUP_SINCE] = queue->last_dedup + 1;
 		qc_dirty_queue(st, queue);
 	}

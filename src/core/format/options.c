@@ -74,7 +74,7 @@ qc_options_put(QcWriter *w, const QcOptions *options)
 	qc_assert(options->set >> QC_OPTION_COUNT_ == 0);
 	for (int i = 0; i < QC_OPTION_COUNT_; i++)
 	{
-		if ((options->set & (1u << i)) == 0)
+		if ((options->set & QC_OPTION_BIT(i)) == 0)
 			continue;
 		qc_put_u8(w, (uint8_t) i);
 		qc_put_u64(w, (uint64_t) options->value[i]);
@@ -100,7 +100,7 @@ qc_options_get(const uint8_t *bytes, size_t len, QcOptions *options, QcError *er
 		if (option_info[number].type == QC_OPTION_NAMED &&
 			qc_option_value_name(&option_info[number], (int64_t) value) == NULL)
 			return qc_error_set(err, QC_VERSION, "unknown value of queue option %u", number);
-		options->set |= 1u << number;
+		options->set |= QC_OPTION_BIT(number);
 		options->value[number] = (int64_t) value;
 	}
 	return QC_OK;

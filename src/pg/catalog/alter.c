@@ -111,7 +111,7 @@ alter_stage_since(const QlogQueue *queue, QlogName name, int64 since)
 	if (since > changed.options.value[QC_OPT_DEDUP_SINCE])
 	{
 		changed.options.value[QC_OPT_DEDUP_SINCE] = since;
-		changed.options.set |= 1u << QC_OPT_DEDUP_SINCE;
+		changed.options.set |= QC_OPTION_BIT(QC_OPT_DEDUP_SINCE);
 	}
 	qc_writer_init(&w, options, sizeof(options));
 	qc_options_put(&w, &changed.options);

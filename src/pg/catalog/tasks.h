@@ -66,7 +66,7 @@ static inline void
 qlog_task_flag_put(QcOptions *options, bool flagged)
 {
 	options->value[QC_OPT_HAS_WORK] = flagged;
-	options->set = (options->set & ~(1u << QC_OPT_HAS_WORK)) | ((uint32) flagged << QC_OPT_HAS_WORK);
+	options->set = (options->set & ~QC_OPTION_BIT(QC_OPT_HAS_WORK)) | (flagged ? QC_OPTION_BIT(QC_OPT_HAS_WORK) : 0);
 }
 
 /* Does this database have the tables? An extension at version 1.4 or older lacks them. */

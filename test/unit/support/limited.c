@@ -91,7 +91,7 @@ limited_set(Machine *m, QcOption option, int64_t value)
 	uint8_t		bytes[QC_OPTIONS_ENCODED_MAX];
 	QcWriter	w;
 
-	options.set |= 1U << option;
+	options.set |= QC_OPTION_BIT(option);
 	options.value[option] = value;
 	qc_writer_init(&w, bytes, sizeof(bytes));
 	qc_options_put(&w, &options);

@@ -165,7 +165,7 @@ draw_queue(QcState *st, Paper *paper, const QcQueue *queue)
 		queue->nacked, queue->expired, queue->dead);
 	for (int i = 0; i < QC_OPTION_COUNT_; i++)
 	{
-		if (queue->options.set & 1u << i)
+		if (queue->options.set & QC_OPTION_BIT(i))
 			say(paper, "    %s = %" PRId64 "\n", qc_option_info((QcOption) i)->name,
 				queue->options.value[i]);
 	}
