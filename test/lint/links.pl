@@ -10,6 +10,7 @@ use lib $FindBin::Bin;
 use Lint;
 
 my @pages = grep { /\.md$/ } @tracked;
+my @shipped = grep { m{^(src/|sql/qlog|doc/man/)} && !/\.md$/ } @tracked;
 
 # Returns a page without its blocks of code.
 sub prose_of
@@ -29,6 +30,14 @@ sub address_exists
 	my ($page, $anchor) = split /#/, $_[0];
 
 	return -e $page && (!defined $anchor || anchors_of($page)->{$anchor});
+}
+
+# Returns the addresses of the manual that a file names, but that do not exist.
+sub missing_pages_in
+{
+	my ($file) = @_;
+
+	return map { "$file: $_" } grep { !address_exists($_) } text_of($file) =~ m{\b(doc/[\w/-]+\.md(?:#[\w-]+)?)}g;
 }
 
 # Returns the lines of a page's SQL whose meta-command would take the next lines of a paste as its arguments.
@@ -66,8 +75,8 @@ foreach my $page (@pages)
 }
 rule('each link leads to a file', @no_file);
 rule('each anchor is a heading of its page', @no_heading);
-rule('doc/README.md lists each page', grep { m{^doc/(?!README)} && !$listed{$_} && text_of($_) !~ /\A# Moved\n/ } @pages);
-rule('each address that a release names is still there', grep { !address_exists($_) } text_of('test/releases/addresses.txt') =~ /^(\w.*)/mg);
+rule('doc/README.md lists each page', grep { m{^doc/(?!README)} && !$listed{$_} } @pages);
+rule('each page that a hint, an alert, a package or the console names is there', map { missing_pages_in($_) } @shipped);
 rule('no meta-command of psql swallows the rest of a pasted block', map { unended_commands_of($_) } @pages);
 
 done_linting();
