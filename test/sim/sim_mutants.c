@@ -92,7 +92,6 @@ static const Mutant mutants[] = {
 	{"the files that the owner of a wide entry has written are not synced", QC_MUTANT_OWN_WRITE_CLEAN, {"life-queue-only"}},
 	{"a checkpoint forgets the reasons of nacks", QC_MUTANT_REASON_UNSTORED, {"cluster-sync"}},
 	{"a checkpoint forgets that a failed message was postponed", QC_MUTANT_POSTPONED_UNSTORED, {"cluster-sync"}},
-	{"a checkpoint that is put off does not sync the logs", QC_MUTANT_PUT_OFF_UNSYNCED, {"life-put-off"}},
 	{"two transactions pin one message", QC_MUTANT_PIN_SHARED, {"life-pins"}},
 	{"a message dies before the commit of its push is flushed", QC_MUTANT_COPY_UNDECIDED, {"cluster-async"}},
 };

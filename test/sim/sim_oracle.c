@@ -280,17 +280,6 @@ sim_oracle_committed(SimOracle *o, uint32_t txn, bool sure, bool logged)
 }
 
 void
-sim_oracle_made_durable(SimOracle *o, uint64_t moment)
-{
-	sim_trace(o, "all commits so far are made durable");
-	for (SimTxn *t = o->txns; t < o->txns + o->ntxns; t++)
-	{
-		if (t->fate == SIM_WEAK && t->told < moment)
-			t->fate = SIM_COMMITTED;
-	}
-}
-
-void
 sim_oracle_aborted(SimOracle *o, uint32_t txn)
 {
 	assert(o->txns[txn].fate == SIM_OPEN);

@@ -372,9 +372,6 @@ extern void sim_oracle_happens(SimOracle *o, uint32_t change);
 extern void sim_oracle_committed(SimOracle *o, uint32_t txn, bool sure, bool logged);
 extern void sim_oracle_aborted(SimOracle *o, uint32_t txn);
 
-/* The asynchronous commits that were told before this moment can no longer be lost. */
-extern void sim_oracle_made_durable(SimOracle *o, uint64_t moment);
-
 /* Something is delivered now, which sim_oracle_popped will tell: returns the moment. */
 extern uint64_t sim_oracle_pops(SimOracle *o);
 

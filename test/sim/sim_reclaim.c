@@ -65,7 +65,6 @@ stored(void *context, uint64_t stamp)
 	SimProc    *favoured = server->favoured;
 
 	server->favoured = NULL;
-	server->checkpoint_wish = true;
 	for (int i = 0; i < PATIENCE && !server->leaving && !sim_world_failed(p->world) && !qc_rows_is_stored(server->st, stamp); i++)
 		sim_pause(p);
 	server->favoured = favoured;

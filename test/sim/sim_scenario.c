@@ -139,15 +139,6 @@ reclaimed(SimConfig *c)
 	c->large = 0;
 }
 
-/* Checkpoints are put off beside asynchronous commits, and reclaim must ask for them. */
-static void
-put_off(SimConfig *c)
-{
-	c->puts_off = true;
-	c->checkpoint = 30;
-	c->weak = c->weak < 50 ? 50 : c->weak;
-}
-
 /* All files stay, as nothing but them can make up for a checkpoint that is lost, or torn in a copy. */
 static void
 unreclaimed(SimConfig *c)
@@ -392,7 +383,6 @@ const SimScenario sim_scenarios[] = {
 	{"life-limits", "... and with limits of concurrency and rate", 8, limited, run_life, 0},
 	{"life-ordered", "... among commits that only the WAL makes durable", 8, ordered, run_life, 0},
 	{"life-reclaim", "... whose files go and are rewritten", 16, reclaimed, run_life, 0},
-	{"life-put-off", "... whose checkpoints are put off", 12, put_off, run_life, 0},
 	{"life-prune", "... whose merged indexes are pruned meanwhile", 8, pruned, run_prunes, 0},
 	{"life-retained", "... that removes what is done", 16, retained, run_life, 0},
 	{"life-snapshot", "... that loses its checkpoint and begins with a snapshot", 16, snapshots, run_life, 0},

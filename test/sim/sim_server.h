@@ -30,7 +30,6 @@
 #define SIM_SERVER_H
 
 #include "core/apply/apply.h"
-#include "core/checkpoint/put_off.h"
 #include "core/checkpoint/rows.h"
 #include "core/checkpoint/snapshot.h"
 #include "core/commit/plan.h"
@@ -167,8 +166,6 @@ struct SimServer
 	QcRecover	recover;		/* report of the recovery */
 
 	SimBatch	batch;
-	QcPutOff	put_off;
-	bool		checkpoint_wish;	/* the next checkpoint must not be put off */
 	QcSnapshotWriter *snapshot; /* NULL = none was taken yet */
 	uint64_t	snapshot_last;	/* mark of the newest one, 0 = there is none */
 	bool		snapshot_wish;	/* reclaim waits for the floor */

@@ -2,13 +2,12 @@
  * sim_upkeep.c
  *		qlog's checkpointer in a simulated server: checkpoints, expired leases, dropped queues, room ahead.
  *
- * The steps of checkpoint.c, put_off.c and upkeep.c in src/pg/worker.
+ * The steps of src/pg/worker/checkpoint.c and pg/worker/upkeep.c.
  */
 #include "sim_server.h"
 
 #include "core/apply/catalog.h"
 #include "core/apply/sweep.h"
-#include "core/base/mutant.h"
 #include "core/delivery/due.h"
 #include "core/delivery/group.h"
 #include "core/delivery/lease.h"
@@ -129,54 +128,6 @@ sim_checkpoint(SimProc *p)
 	server->store_full = status != QC_OK;
 }
 
-/* Make all work durable in place of a checkpoint (K6). The oracle then insists on the asynchronous commits too. */
-static void
-put_off(SimProc *p)
-{
-	SimServer  *server = p->server;
-	uint64_t	moment = p->world->oracle->clock;
-	uint64_t	seq = server->st->seq;
-
-	sim_wal_flush_to(p, server->st->commit_lsn);
-	if (!QC_MUTATED(QC_MUTANT_PUT_OFF_UNSYNCED))
-		sim_flush(p, seq);
-	if (!sim_world_failed(p->world))
-		sim_oracle_made_durable(p->world->oracle, moment);
-	qc_put_off_note_round(&server->put_off, server->st);
-}
-
-static bool
-may_put_off(SimServer *server)
-{
-	bool		waits;
-	bool		ready;
-
-	qc_log_removal(server->st, &waits, &ready);
-	if (server->checkpoint_wish || waits || ready || server->batch.len > 0 || server->batch.nlogs > 0)
-		return false;
-	return !qc_put_off_is_urgent(&server->put_off, server->st) &&
-		qc_put_off_is_allowed(&server->put_off, server->st, server->world->monotonic);
-}
-
-/* The timeout has passed. The simulated store has no pages, so the cost of a checkpoint is drawn. */
-static void
-time_out(SimProc *p)
-{
-	SimServer  *server = p->server;
-
-	if (may_put_off(server))
-	{
-		put_off(p);
-		return;
-	}
-	qc_put_off_begin(&server->put_off, server->st, p->world->monotonic);
-	if (server->batch.len == 0)
-		server->checkpoint_wish = false;
-	sim_checkpoint(p);
-	if (p->world->config.puts_off && !server->store_full && sim_chance(p->world, 90))
-		qc_put_off_note_cost(&server->put_off, QC_COSTLY_BYTES + 1, 0);
-}
-
 /* ---- the small things ---- */
 
 typedef struct Expired
@@ -290,7 +241,7 @@ sim_upkeep_main(SimProc *p)
 	{
 		sim_arena_reset(&p->arena);
 		if (sim_below(w, w->config.checkpoint) == 0)
-			time_out(p);
+			sim_checkpoint(p);
 		if (w->config.snapshot > 0 && sim_below(w, server->snapshot_wish ? 10 : w->config.snapshot) == 0)
 			sim_snapshot(p);
 		if (sim_below(w, 10) == 0)

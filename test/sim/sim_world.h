@@ -61,7 +61,6 @@ typedef struct SimConfig
 	uint32_t	snapshot;		/* steps between two snapshots, about; 0 = none are taken */
 	bool		dumps;			/* one dump follows another */
 	bool		prunes;			/* merged indexes are built and pruned */
-	bool		puts_off;		/* most checkpoints count as costly */
 	uint32_t	lost;			/* per cent of starts before which the checkpoint is lost */
 	uint32_t	spoil;			/* ... a file of dedup ids is damaged */
 	uint32_t	faults;			/* per cent of rounds in which calls of the disk fail */

@@ -39,46 +39,6 @@ test_batch_round_trip(void)
 	CHECK_U64(qs_batch_get(&reader, &op, &err), QC_END);
 }
 
-/* Write every `step`-th of 4,000 rows, which fill about a hundred pages, and return the bytes that this has replaced. */
-static uint64_t
-replaced_by(QsStore *store, uint32_t step)
-{
-	static uint8_t buf[MIB];
-	uint8_t		value[100] = {(uint8_t) step};
-	QcWriter	batch;
-	QcError		err;
-
-	qc_writer_init(&batch, buf, sizeof(buf));
-	for (uint32_t n = 0; n < 4000; n += step)
-	{
-		uint8_t		key[3] = {'k', (uint8_t) (n >> 8), (uint8_t) n};
-
-		qc_batch_put(&batch, key, sizeof(key), value, sizeof(value));
-	}
-	CHECK_U64(qs_apply(store, batch.buf, batch.len, &err), QC_OK);
-	return qs_replaced(store);
-}
-
-/* New rows replace next to nothing. A few scattered ones replace as much as all rows have taken. */
-static void
-test_replaced(void)
-{
-	Home		home;
-	QsStore    *store;
-	uint64_t	by_new;
-	uint64_t	by_scattered;
-
-	home_begin(&home, false);
-	store = home_must_open(&home, 16 * MIB, true, false);
-	by_new = replaced_by(store, 1);
-	by_scattered = replaced_by(store, 10);
-	CHECK(by_scattered >= UINT64_C(4000) * 100);
-	CHECK(by_new < by_scattered / 3);
-	CHECK(replaced_by(store, 4000) < by_scattered / 3);
-	qs_close(store);
-	home_end(&home);
-}
-
 /* An operation that does not fit leaves a batch that can be applied. */
 static void
 test_batch_full(void)
@@ -435,7 +395,6 @@ main(void)
 
 	UNIT_RUN(test_batch_round_trip);
 	UNIT_RUN(test_batch_full);
-	UNIT_RUN(test_replaced);
 	UNIT_RUN(test_bad_batches_are_refused);
 	for (size_t i = 0; i < sizeof(shared_tests) / sizeof(shared_tests[0]); i++)
 	{

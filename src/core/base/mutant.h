@@ -75,7 +75,6 @@ typedef enum QcMutant
 	QC_MUTANT_ANY_SALT,			/* a start takes the files of another log for its own */
 	QC_MUTANT_SYNC_COVERS_LATER,	/* a sync counts for entries that were written while it ran */
 	QC_MUTANT_PRUNE_SKIPS_FILE, /* a pruned index leaves out its first file */
-	QC_MUTANT_PUT_OFF_UNSYNCED, /* a checkpoint that is put off does not sync the logs */
 } QcMutant;
 
 #ifdef QC_MUTANTS

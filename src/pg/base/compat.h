@@ -32,13 +32,6 @@
 #include "varatt.h"
 #endif
 
-/* Allocate the extra data of a setting's check hook, or return NULL. PostgreSQL frees it. */
-#if PG_VERSION_NUM >= 160000
-#define QLOG_SETTING_EXTRA(size) guc_malloc(LOG, size)
-#else
-#define QLOG_SETTING_EXTRA(size) malloc(size)
-#endif
-
 /* Version 18 has split the header of EXPLAIN. */
 #if PG_VERSION_NUM >= 180000
 #include "commands/explain_format.h"

@@ -15,7 +15,6 @@
 #include "pg/files/sleepers.h"
 #include "pg/log/flush.h"
 #include "pg/shared/shmem.h"
-#include "pg/shared/snapshot.h"
 
 #include "core/dedup/reread.h"
 
@@ -180,9 +179,5 @@ qlog_dedup_work(QcError *err)
 	status = qc_runs_work(dedup_files_get(), now, err);
 	qlog_dedup_close();
 	LWLockRelease(&qlog_shared->dedup_lock);
-
-	/* A merge that has nothing left to write waits for a checkpoint to pass its newest id. */
-	if (status == QC_END && qlog_state->dedups.nmerges > 0)
-		qlog_checkpoint_wish();
 	return status;
 }

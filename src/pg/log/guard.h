@@ -94,7 +94,7 @@ extern XLogRecPtr qlog_guard_barrier_in_passing(uint64 seq);
 extern void qlog_guard_announce(uint64 seq);
 
 /*
- * For the checkpointer: announce the mark of a checkpoint that is diverted or put off as a guard would, with a barrier and a
+ * For the checkpointer: announce the mark of a diverted checkpoint as a guard would, with a barrier and a
  * confirm (W5). A backup that begins later has neither that barrier nor the checkpoint, so its logs must vouch for the mark.
  */
 extern void qlog_guard_vouch(uint64 mark);

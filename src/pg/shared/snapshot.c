@@ -24,24 +24,6 @@ qlog_low_water(void)
 }
 
 void
-qlog_checkpoint_wish(void)
-{
-	(void) pg_atomic_exchange_u32(&qlog_shared->checkpoint_wish, 1);
-}
-
-bool
-qlog_checkpoint_is_wished(void)
-{
-	return pg_atomic_read_u32(&qlog_shared->checkpoint_wish) != 0;
-}
-
-void
-qlog_checkpoint_take_wish(void)
-{
-	(void) pg_atomic_exchange_u32(&qlog_shared->checkpoint_wish, 0);
-}
-
-void
 qlog_snapshot_wish(void)
 {
 	if (pg_atomic_exchange_u32(&qlog_shared->snapshot_wish, 1) == 0 &&

@@ -18,16 +18,6 @@
 extern uint64 qlog_low_water(void);
 
 /*
- * Keep the next checkpoint from being put off (doc/protocol.md, K6). It then comes at its timeout, and
- * holds all that was done before this call. Needs no lock and never raises.
- */
-extern void qlog_checkpoint_wish(void);
-
-/* For the checkpointer: is there such a wish? It takes the wish away before it dumps the rows. */
-extern bool qlog_checkpoint_is_wished(void);
-extern void qlog_checkpoint_take_wish(void);
-
-/*
  * Ask for earlier snapshots, as far as they are cheap, because a higher low-water mark would free
  * disk space. Repeat the call for as long as that is true. Needs no lock and never raises.
  */

@@ -15,7 +15,6 @@
 #include "pg/shared/gate.h"
 #include "pg/files/io.h"
 #include "pg/shared/prefault.h"
-#include "pg/shared/snapshot.h"
 #include "pg/shared/standby_commits.h"
 #include "pg/files/sleepers.h"
 #include "pg/worker/checkpoint.h"
@@ -26,7 +25,8 @@
 #include "core/recover/follow.h"
 
 #define SLICE_BYTES (1024 * 1024)
-#define STEP_US 50000			/* of folding, unless a checkpoint is urgent before that */
+#define STEP_US 50000			/* of folding before the other duties have their turn ... */
+#define STEP_ROWS 20000			/* ... unless so many rows wait for a checkpoint */
 #define LOOK_MS 100				/* between two rounds; a reader asks for one at once */
 
 static XLogRecPtr limit;		/* of the round under way, or 0 */
@@ -116,8 +116,6 @@ follower_trim_stash(QlogWorker *worker, QcRecover *start)
 	/* A follower that is behind leaves it to the regular checkpoints, which sync less often. */
 	if (limit == 0 && obsolete.seq > qlog_state->checkpoint_seq)
 		pg_atomic_fetch_add_u32(&qlog_shared->checkpoints_asked, 1);
-	else if (obsolete.seq > qlog_state->checkpoint_seq)
-		qlog_checkpoint_wish();
 }
 
 /*
@@ -174,7 +172,7 @@ follower_fold(QcRecover *start, QcError *err)
 		status = qc_follow_step(start, limit, SLICE_BYTES, &place, err);
 		if (segment != 0 && place.segment != segment)
 			follower_drop_segment(segment);
-	} while (status == QC_OK && qlog_monotonic() - start->monotonic < STEP_US && qlog_state->ndirty < qlog_put_off_dirty_rows());
+	} while (status == QC_OK && qlog_monotonic() - start->monotonic < STEP_US && qlog_state->ndirty < STEP_ROWS);
 	start->files->seldom_synced = false;
 	QLOG_STOP("follow-after-fold");
 	if (status != QC_OK && status != QC_END && status != QC_NOSPACE)
