@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks that Ruff and Prettier would leave the packages and qlog_move as they are. Prints TAP.
+# Checks that Ruff and Prettier would leave the packages, qlog_load and qlog_move as they are. Prints TAP.
 #
 #   test/lint/package_format.sh [--write]
 #
@@ -17,7 +17,7 @@ failed=0
 run_ruff() {
   [ -x "$tools/ruff/bin/ruff" ] ||
     micromamba create -y -q -p "$tools/ruff" --override-channels -c conda-forge "ruff=$ruff_version" || return
-  "$tools/ruff/bin/ruff" format --no-cache --exclude '*.md' --config src/clients/python/pyproject.toml "${ruff_mode[@]}" src/clients/python src/move
+  "$tools/ruff/bin/ruff" format --no-cache --exclude '*.md' --config src/clients/python/pyproject.toml "${ruff_mode[@]}" src/clients/python src/load src/move
 }
 
 run_prettier() {

@@ -1,4 +1,5 @@
 # qlog_load pushes the lines of a file as they are, however it was saved. After a bad line nothing is pushed.
+# Needs: python3
 
 use strict;
 use warnings;
@@ -37,19 +38,23 @@ foreach my $case (
 	[ 'CR', $plain =~ s/\n/\r/gr ],
 	[ 'CR between the lines, and blank ones', $plain =~ s/\n\z//r =~ s/\n/\r\r/gr ],
 	[ 'CR in UTF-16', encode('UTF-16LE', decode('UTF-8', $bom . $plain =~ s/\n/\r/gr)) ],
+	[ 'all three line ends', $plain =~ s/\n/\r/r =~ s/\n/\r\n/r ],
+	[ 'UTF-16 without a byte order mark', encode('UTF-16LE', decode('UTF-8', $plain)) ],
 	[ 'a byte order mark', "$bom$plain" ],
 	[ 'blank lines', "$bom\n" . $plain =~ s/\n/\n\n \t\r\n/gr ],
 	[ 'joined files', $plain =~ s/\n/\r\n$bom/r ],
-	map { [ $_, encode($_, decode('UTF-8', $bom . $plain =~ s/\n/\r\n/gr)) ] } qw(UTF-16LE UTF-16BE))
+	map { [ $_, encode($_, decode('UTF-8', $bom . $plain =~ s/\n/\r\n/gr)) ] } qw(UTF-16LE UTF-16BE UTF-32LE))
 {
 	is_deeply([ load($case->[1]) ], [ 0, qq{pushed 5 to queue "q"\n}, join "\n", @lines ], $case->[0]);
 }
-is_deeply([ load(qq{{"a":\r1}\n}) ], [ 0, qq{pushed 1 to queue "q"\n}, qq{{"a":\r1}} ], 'in a file with LF, CR is white space');
+like(join('|', load(qq{{"a":\r1}\n})), qr/^3\|.*Line 1 of the file is not JSON.*\|\z/s, 'a CR inside a value ends its line');
+is((load(qq{"a\xe2\x80\xa8b\xc2\x85c"\n}))[2], qq{"a\xe2\x80\xa8b\xc2\x85c"}, "Unicode's other separators do not");
+is((load("\n" x 70000 . "[\n1]"))[1] =~ tr/\n//, 2, 'an array is noticed behind many blank lines');
 like((load("1\r2\r{\r4\r"))[1], qr/COPY input, line 3\b/, 'lines that end with CR are counted');
 is_deeply([ load('') ], [ 0, qq{pushed 0 to queue "q"\n}, '' ], 'an empty file');
 is_deeply([ load('1', '--', q{-it's \\ :odd}, '-') ], [ 0, qq{pushed 1 to queue "-it's \\ :odd"\n}, '1' ], 'standard input, and any name');
 
-foreach my $bad ('{"cut": ', '1 2', '\.', '\N', "1\r2", "\"Gr\xfc\xdfe\"", "1\0")
+foreach my $bad ('{"cut": ', '1 2', '\.', '\N', "\"Gr\xfc\xdfe\"", "1\0")
 {
 	my ($status, $output, $pushed) = load("1\n\n2\r\n$bad\n" . "select queue_push('q', '3');\n" x 9000);
 
@@ -57,7 +62,7 @@ foreach my $bad ('{"cut": ', '1 2', '\.', '\N', "1\r2", "\"Gr\xfc\xdfe\"", "1\0"
 	is($pushed, '', 'and nothing is pushed');
 }
 like(join('|', load("1\0002\n")), qr/^3\|.*line 1\b.*\|\z/s, 'a zero byte at the start is not lost');
-like(join('|', load(encode('UTF-16LE', "\x{feff}" . "1\n" x 9000) . "\x00\xd8")), qr/^3\|iconv: .*nothing was pushed.*\|\z/s, 'input that breaks off pushes nothing');
+like(join('|', load(encode('UTF-16LE', "\x{feff}" . "1\n" x 9000) . "\x00\xd8")), qr/^3\|.*nothing was pushed, because the file is no valid text.*\|\z/s, 'input that breaks off pushes nothing');
 like(join('|', load($plain, '-U', 'guest', 'q', '-')), qr/^3\|.*permission denied.*\|\z/s, 'the privilege push is needed');
 like(join('|', load($plain, '--dbname=missing', 'q', '-')), qr/^2\|.*"missing" does not exist/s, 'a failed connection has its own status');
 like(join('|', load('', 'q', $_)), qr/^1\|.*cannot read file/, 'so has a file that cannot be read') foreach $dir, "$dir/missing";

@@ -1,4 +1,5 @@
 # qlog_load takes a JSON array if asked to, and is not misled by one or by a glob. Its hints and qlog_report's name the real cause.
+# Needs: python3
 
 use strict;
 use warnings;
@@ -68,7 +69,7 @@ like(load($large, '--array'), qr/\A0 pushed 2 /, 'whose elements fit');
 is(load('[]', '--array'), qq{0 pushed 0 to queue "q"\n}, 'an empty array');
 like(load($_, '--array'), qr/\A3 .*must hold one JSON array[^\n]*\n\z/s, '--array refuses ' . s/\n/ /gr) foreach '{"a": [1]}', "[1]\n[2]\n", '[1,', '';
 like(load("[\n1,\n\noops\n]", '--array'), qr/\A3 .*JSON data, line 4\b.*\n\z/s, 'and names the line of a fault');
-like(load('[1]', '--array', '--lines'), qr/\A1 .*exclude each other/, 'the two options do not go together');
+like(load('[1]', '--array', '--lines'), qr/\A1 .*--lines: not allowed with argument --array/, 'the two options do not go together');
 
 # JSON Lines whose lines are arrays.
 is(load("[1]\n[2]\n"), qq{0 pushed 2 to queue "q"\n[1]|[2]}, 'several arrays are messages');
@@ -83,13 +84,14 @@ save('orders.csv', "id,name\n1,widget\n");
 like(outcome(qw(qlog_load q orders.csv)) . arrived(), qr/\A3 .*not JSON\n.*hint: For CSV, COPY[^\n]*\n\z/s, 'a CSV file is named as such');
 like(load("id,name\n1,widget\n"), qr/\A3 .*hint: Line 1 .*For CSV, COPY[^\n]*\n\z/s, 'and suspected if the first line is no JSON');
 IPC::Run::run(['gzip'], '<', \"1\n", '>', \my $packed);
-like(load($packed, @$_), qr/\A3 .*compressed with gzip\n.*zcat[^\n]*\n\z/, "a compressed file is named as such (@$_)") foreach [], ['--array'];
+like(load($packed, @$_), qr/\A3 .*hint: .*compressed.*zcat[^\n]*\n\z/s, "a compressed file gets the command that unpacks it (@$_)") foreach [], ['--array'];
+is(outcome('sh', '-c', 'zcat <input.json | qlog_load q -') . arrived(), qq{0 pushed 1 to queue "q"\n1}, 'which works');
 like(load("[1]\n[2\n"), qr/\A3 .*Line 2 of the file is not JSON[^\n]*\n\z/s, 'a later bad line is not taken for an array');
 
 # A glob without a queue.
 save($_, "1\n") foreach qw(a.jsonl b.jsonl q fresh);
 like(outcome(qw(qlog_load a.jsonl b.jsonl)), qr/\A3 .*"a.jsonl" is a file and no queue\n/, 'two files');
-like(outcome(qw(qlog_load a.jsonl b.jsonl one.jsonl)), qr/\A1 .*too many arguments/, 'three files');
+like(outcome(qw(qlog_load a.jsonl b.jsonl one.jsonl)), qr/\A1 .*unrecognized arguments: one.jsonl\n.*Name the queue first/, 'three files');
 is($node->sql('select queue from qlog.qlog_queues'), 'q', 'neither makes a queue');
 is(outcome(qw(qlog_load q a.jsonl)) . arrived(), qq{0 pushed 1 to queue "q"\n1}, 'an existing queue may have the name of a file');
 is(outcome(qw(qlog_load fresh fresh)), qq{0 pushed 1 to queue "fresh"\n}, 'and a new one that of the file that is loaded');
