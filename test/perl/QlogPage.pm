@@ -11,7 +11,7 @@ use IPC::Run ();
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-our @EXPORT = qw(page_blocks page_database page_sql_ok);
+our @EXPORT = qw(block_sql_ok page_blocks page_database page_sql_ok);
 
 # Returns the text of a page in which each line outside the section with that anchor is empty, so that line numbers stay.
 sub only_section
@@ -81,31 +81,36 @@ sub mute_unshown
 	return $code =~ s{(\$\w*\$).*?\1(*SKIP)(*FAIL)|--[^\n]*(*SKIP)(*FAIL)|;(?=\n)(?!\n-- =>)}{ \\g /dev/null}msgr;
 }
 
-# Runs the SQL blocks of a page in order, each in a session of its own, and compares the rows that they show.
-# If a role is given, it runs all blocks but those that begin with "-- As a superuser".
+# Runs a block of SQL in a session of its own, and compares the rows that it shows.
+# If a role is given, it runs the block, unless that begins with "-- As a superuser".
+sub block_sql_ok
+{
+	my ($node, $database, $block, $role) = @_;
+	my $format = defined $block->{tables} ? '--pset=footer=off' : '-At';
+	my $code = defined $block->{tables} ? $block->{code} : mute_unshown($block->{code});
+	my @role = defined $role && $block->{code} !~ /\A-- As a superuser/ ? ('-U', $role) : ();
+
+	IPC::Run::run([ 'psql', '-Xq', $format, '-v', 'ON_ERROR_STOP=1', @role, '-d', $node->connstr($database), '-f', '-' ],
+		'<', \$code, '>', \my $printed, '2>', \my $errors);
+
+	# A comment such as "-- NOTICE:  text" shows the beginning of a message that the block must give.
+	foreach my $message ($block->{code} =~ /^-- ((?:NOTICE|ERROR):  .*)/mg)
+	{
+		ok($errors =~ s/.*\Q$message\E.*\n(?:(?:DETAIL|HINT):.*\n)*//, "$block->{place} gives its message");
+	}
+	is($errors =~ s/.*NOTICE:  installing required extension .*\n//r, '', "$block->{place} runs");
+	is($printed, $block->{output}, "$block->{place} gives what it says") if $block->{output} ne '';
+	is(comparable_tables($printed), comparable_tables($block->{tables}), "$block->{place} prints its tables")
+	  if defined $block->{tables};
+	return;
+}
+
+# The same for all SQL blocks of a page, in order.
 sub page_sql_ok
 {
 	my ($node, $database, $page, $role) = @_;
 
-	foreach my $block (page_blocks($page, 'sql'))
-	{
-		my $format = defined $block->{tables} ? '--pset=footer=off' : '-At';
-		my $code = defined $block->{tables} ? $block->{code} : mute_unshown($block->{code});
-		my @role = defined $role && $block->{code} !~ /\A-- As a superuser/ ? ('-U', $role) : ();
-
-		IPC::Run::run([ 'psql', '-Xq', $format, '-v', 'ON_ERROR_STOP=1', @role, '-d', $node->connstr($database), '-f', '-' ],
-			'<', \$code, '>', \my $printed, '2>', \my $errors);
-
-		# A comment such as "-- NOTICE:  text" shows the beginning of a message that the block must give.
-		foreach my $message ($block->{code} =~ /^-- ((?:NOTICE|ERROR):  .*)/mg)
-		{
-			ok($errors =~ s/.*\Q$message\E.*\n(?:(?:DETAIL|HINT):.*\n)*//, "$block->{place} gives its message");
-		}
-		is($errors =~ s/.*NOTICE:  installing required extension .*\n//r, '', "$block->{place} runs");
-		is($printed, $block->{output}, "$block->{place} gives what it says") if $block->{output} ne '';
-		is(comparable_tables($printed), comparable_tables($block->{tables}), "$block->{place} prints its tables")
-		  if defined $block->{tables};
-	}
+	block_sql_ok($node, $database, $_, $role) foreach page_blocks($page, 'sql');
 	return;
 }
 
