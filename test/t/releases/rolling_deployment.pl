@@ -176,7 +176,8 @@ sub await_rest
 	my $rests = qq{select (select count(*) = 2 from done where round = $round and what = 'follow-up')
 		and (select sum(depth + delayed) = 0 from qlog_stat_queues where queue !~ 'stream|pidbox|celeryev')};
 
-	return await(sub { as_app($rests) eq 't' && !grep { !$_->is_drained } @examples }, "the jobs of round $round");
+	return if eval { await(sub { as_app($rests) eq 't' && !grep { !$_->is_drained } @examples }, "the jobs of round $round") };
+	die $@, "These jobs are left:\n", as_app(q{select queue, state, left(payload::text, 100), last_error from qlog_messages where queue !~ 'stream'}), "\n";
 }
 
 # round_ok(WHAT, CHANGE, holds => each example worker is in a job's transaction during the change)
