@@ -1,4 +1,4 @@
--- Arguments as drivers and people send them. test/t/releases/270_overloads.pl shows that no older call has changed.
+-- Arguments as drivers and people send them.
 \pset format unaligned
 \pset tuples_only on
 

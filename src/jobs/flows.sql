@@ -67,7 +67,7 @@ EXCEPTION WHEN no_data_found THEN
     NULL;
 END $$;
 
-CREATE OR REPLACE FUNCTION @extschema@.flow_open(
+CREATE FUNCTION @extschema@.flow_open(
     queue text, payload json DEFAULT '{}', on_failure text DEFAULT NULL,
     partition text DEFAULT NULL, keep interval DEFAULT NULL) RETURNS uuid
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
@@ -313,7 +313,7 @@ FOR EACH ROW WHEN (NEW.kind = 'adding') EXECUTE FUNCTION _qlog_jobs.commit_addin
 CREATE FUNCTION _qlog_jobs.dedup_key(partition text, dedup_id text) RETURNS text IMMUTABLE
 RETURN coalesce(partition, '') || E'\n' || dedup_id;
 
-CREATE OR REPLACE FUNCTION @extschema@.flow_push_batch(
+CREATE FUNCTION @extschema@.flow_push_batch(
     flow_id uuid, queue text, payloads text[], partitions text[] DEFAULT NULL,
     dedup_ids text[] DEFAULT NULL, headers text[] DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
     delay interval DEFAULT NULL, ttl interval DEFAULT NULL, on_duplicate text DEFAULT NULL,
@@ -366,7 +366,7 @@ COMMENT ON FUNCTION @extschema@.flow_push_batch(
 'Pushes messages as queue_push_batch does, and makes them members of a flow.
 The flow waits for the given consumer group, or for all groups that the queue has now.';
 
-CREATE OR REPLACE FUNCTION @extschema@.flow_push(
+CREATE FUNCTION @extschema@.flow_push(
     flow_id uuid, queue text, payload json, partition text DEFAULT NULL, dedup_id text DEFAULT NULL,
     headers json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL, delay interval DEFAULT NULL,
     ttl interval DEFAULT NULL, on_duplicate text DEFAULT NULL, consumer_group text DEFAULT NULL)
@@ -423,7 +423,7 @@ BEGIN
     RETURN false;
 END $$;
 
-CREATE OR REPLACE FUNCTION @extschema@.flow_continue(flow_id uuid) RETURNS boolean
+CREATE FUNCTION @extschema@.flow_continue(flow_id uuid) RETURNS boolean
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
     PERFORM lock_flow(flow_id);
@@ -478,7 +478,7 @@ BEGIN
     END LOOP;
 END $$;
 
-CREATE OR REPLACE FUNCTION @extschema@.flow_cancel(flow_id uuid) RETURNS boolean
+CREATE FUNCTION @extschema@.flow_cancel(flow_id uuid) RETURNS boolean
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     used pg_catalog.record;

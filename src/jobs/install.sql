@@ -17,7 +17,7 @@ CREATE SCHEMA _qlog_jobs;
 COMMENT ON SCHEMA _qlog_jobs IS 'Internal: the tables and helpers of the extension qlog_jobs.';
 
 
----- The tables that version 1.3 had too
+---- Tables. C relies on the order of their columns, so a new one goes last.
 
 -- The other tables name a queue by an id from here. So their rows follow a renamed queue, and do
 -- not pass to a new queue of the same name. A queue can have several ids: no first use waits for
@@ -30,7 +30,11 @@ CREATE TABLE _qlog_jobs.known_queues (
     log_id bigint,              -- unused; dumps of version 1.3 name it
     missing_since timestamptz,
     qlog_id bigint,             -- qlog's own id of the queue
-    is_copy boolean NOT NULL DEFAULT false);    -- the id has come from another database
+    is_copy boolean NOT NULL DEFAULT false,     -- the id has come from another database
+    has_permits boolean NOT NULL DEFAULT false, -- no job has left the queue without a permit
+    last_access text,           -- what access_of() returned before the drop
+    owner text,                 -- the name of the queue's last owner; NULL in rows of old dumps
+    is_replicated boolean NOT NULL DEFAULT false);  -- by a subscription, and tied to no queue yet
 CREATE INDEX ON _qlog_jobs.known_queues (name);
 
 -- A flow belongs to the queue of its follow-up.
@@ -53,7 +57,8 @@ CREATE TABLE _qlog_jobs.flows (
     stopped_by text CHECK (stopped_by IN ('failure', 'deadline')),
     failed_member uuid,         -- a member that holds the flow, and needs help
     held_since timestamptz,     -- set with error and with failed_member
-    retried_at timestamptz NOT NULL DEFAULT '-infinity');   -- the last new try after an error
+    retried_at timestamptz NOT NULL DEFAULT '-infinity',    -- the last new try after an error
+    stored_at timestamptz);     -- unlike opened_at, the time of the INSERT; NULL in old rows
 CREATE INDEX ON _qlog_jobs.flows (opened_at);
 CREATE INDEX ON _qlog_jobs.flows (expires_at);
 
@@ -85,23 +90,6 @@ SELECT pg_extension_config_dump('_qlog_jobs.known_queues', '');
 SELECT pg_extension_config_dump('_qlog_jobs.flows', '');
 SELECT pg_extension_config_dump('_qlog_jobs.members', '');
 
--- Only dumps and publishers of version 1.3 write to these. copies.sql passes the outcomes on.
-CREATE SEQUENCE _qlog_jobs.queue_id_seq AS int;
-CREATE TABLE _qlog_jobs.claims (slot smallint NOT NULL, until timestamptz NOT NULL);
-ALTER TABLE _qlog_jobs.claims REPLICA IDENTITY FULL;
-DO $$ BEGIN
-    FOR slot IN 1 .. 12 LOOP
-        EXECUTE format('CREATE TABLE _qlog_jobs.outcomes_%s (
-            message_id uuid NOT NULL, started_at timestamptz, finished_at timestamptz NOT NULL,
-            expires_at timestamptz NOT NULL, queue_id int NOT NULL, attempt int,
-            slot smallint NOT NULL, consumer_group text NOT NULL, partition text, result json)',
-            slot);
-    END LOOP;
-END $$;
-
-
----- The tables and indexes that are new in version 1.4
-
 -- Roles read outcomes through this empty parent. Unlike a view with a security barrier, its policy
 -- lets joins and ORDER BY use the indexes. It has no result, because some roles bypass policies.
 -- A policy on the table itself would make pg_dump fail for pg_read_all_data.
@@ -118,6 +106,7 @@ CREATE TABLE _qlog_jobs.outcomes_to_list (
 -- Rows never change after their commit. A job that a seek brings back can have several.
 CREATE TABLE _qlog_jobs.outcomes (
     result json,
+    kept_steps json,            -- the job's rows of the view `records`
     PRIMARY KEY (message_id, finished_at, queue_id, consumer_group))
 INHERITS (_qlog_jobs.outcomes_to_list);
 CREATE INDEX ON _qlog_jobs.outcomes (finished_at);
@@ -130,7 +119,7 @@ SELECT pg_extension_config_dump('_qlog_jobs.outcomes', '');
 --   kind     subject     written when
 --   flow     a flow      it is opened, a member is done, or anything else may have made it due
 --   adding   a flow      a later transaction adds members
---   ack      a message   an ack of version 1.4 had a snapshot that may have lacked the member
+--   ack      a message   only in old rows: an ack had a snapshot that may have lacked the member
 --   letter   a message   a member has become a dead letter
 CREATE TABLE _qlog_jobs.notes (
     xact xid8 DEFAULT pg_current_xact_id(),
@@ -140,6 +129,17 @@ CREATE TABLE _qlog_jobs.notes (
     PRIMARY KEY (xact, subject, kind));
 
 -- The records of a long job. They are found by the job's id, so they follow it to another queue.
+--
+--   kind      is                                states
+--   step      a step                            done
+--   sleep     a sleep                           waiting, also after its end
+--   event     an event, or the wait for one     waiting, done or timed out
+--   failure   a step that is not done, by name  waiting for its next try; failed for good; or dead,
+--                                               with new tries once the job is redriven
+--   any       a wait for the first of events    waiting, done or timed out
+--
+-- An event for which only a wait of the kind `any` is waiting has the state `expected`.
+-- step_upkeep.sql describes the kind `removal`, and permits.sql the kind `permit`.
 CREATE TABLE _qlog_jobs.steps (
     message_id uuid,
     recorded_at timestamptz NOT NULL,
@@ -148,12 +148,23 @@ CREATE TABLE _qlog_jobs.steps (
     number int NOT NULL,        -- counts the job's records of this kind
     total_bytes int NOT NULL,   -- of this result and the earlier ones of its kind
     consumer_group text COLLATE "C",
-    kind text COLLATE "C",      -- step, sleep or event
+    kind text COLLATE "C",
     name text COLLATE "C",
-    state text NOT NULL,        -- done, waiting or timed out; a sleep stays `waiting`
+    state text NOT NULL,
     result json,
     fingerprint bytea,          -- of the message, in the first record of each kind
     first_id uuid,              -- in those records, the id that the job had before a restore
+    attempt int,                -- of the job, in which a step has committed
+    steps_before int,           -- that the job had done at the last try of a failure
+    tries int,                  -- of a step that has failed at least once
+    first_failed_at timestamptz,
+    failed_at timestamptz,
+    error_class text,
+    error text,
+    ended_at timestamptz,       -- of a wait
+    events text[],
+    winner text,
+    traceparent text,           -- of the sender of an event
     PRIMARY KEY (message_id, consumer_group, kind, name));
 SELECT pg_extension_config_dump('_qlog_jobs.steps', '');
 
@@ -189,10 +200,25 @@ ALTER TABLE _qlog_jobs.reports SET (vacuum_truncate = off, toast.vacuum_truncate
 
 ---- Marks say how far upkeep has come. Losing them only makes it start from the beginning.
 
--- The position up to which the dead letters of a group have been read.
+-- The value of the column `place` up to which the dead letters of a group have been read.
 CREATE UNLOGGED TABLE _qlog_jobs.letter_marks (
     side_queue bigint PRIMARY KEY,
-    next_position bigint NOT NULL);
+    next_place bytea);
+
+-- Some of the jobs that another queue's records hold (holds.sql). Upkeep finds them again.
+CREATE UNLOGGED TABLE _qlog_jobs.held_jobs (
+    qlog_id bigint NOT NULL,    -- of the queue that has the job
+    message_id uuid NOT NULL,
+    consumer_group text COLLATE "C" NOT NULL,
+    queue_id int NOT NULL)      -- of the records
+WITH (vacuum_truncate = off, toast.vacuum_truncate = off);
+CREATE INDEX ON _qlog_jobs.held_jobs (qlog_id);
+
+-- The ids of dropped queues, which upkeep deletes from known_queues once no row has them (gone_queues.sql).
+CREATE UNLOGGED TABLE _qlog_jobs.gone_queues (
+    queue_id int PRIMARY KEY,
+    noticed_by xid8 NOT NULL)   -- a transaction that got its id after the drop had committed
+WITH (vacuum_truncate = off);
 
 -- Setting an unlogged sequence writes no WAL, leaves no dead row, and outlasts a rollback.
 -- The first three spare upkeep the rows that it has deleted, but that an old snapshot keeps.
@@ -204,72 +230,21 @@ CREATE UNLOGGED SEQUENCE _qlog_jobs.queues_mark MINVALUE 0;         -- a queue_i
 CREATE UNLOGGED SEQUENCE _qlog_jobs.sweep_mark MINVALUE 0;          -- the start of a flow_id
 CREATE UNLOGGED SEQUENCE _qlog_jobs.steps_mark MINVALUE 0;          -- the start of a message_id
 CREATE UNLOGGED SEQUENCE _qlog_jobs.subject_mark MINVALUE 0;        -- that of the note in work
-
-
----- The tables, columns and indexes that are new in version 1.5
-
--- The table steps has two more kinds of records:
---
---   kind      is                                states
---   failure   a step that is not done, by name  waiting for its next try; failed for good; or dead,
---                                               with new tries once the job is redriven
---   any       a wait for the first of events    waiting, done or timed out
---
--- An event for which only such a wait is waiting has the state `expected`. step_upkeep.sql
--- describes the kind `removal`, and permits.sql the kind `permit`.
-ALTER TABLE _qlog_jobs.steps
-    ADD attempt int,            -- of the job, in which a step has committed
-    ADD steps_before int,       -- that the job had done at the last try of a failure
-    ADD tries int,              -- of a step that has failed at least once
-    ADD first_failed_at timestamptz,
-    ADD failed_at timestamptz,
-    ADD error_class text,
-    ADD error text,
-    ADD ended_at timestamptz,   -- of a wait
-    ADD events text[],
-    ADD winner text,
-    ADD traceparent text;       -- of the sender of an event
-
-ALTER TABLE _qlog_jobs.outcomes ADD kept_steps json;    -- the job's rows of the view `records`
-
--- A mark is now a value of the column `place` of the messages.
-ALTER TABLE _qlog_jobs.letter_marks DROP next_position, ADD next_place bytea;
-
-
----- What version 1.7 has added
-
-ALTER TABLE _qlog_jobs.known_queues
-    ADD has_permits boolean NOT NULL DEFAULT false, -- no job has left the queue without a permit
-    ADD last_access text;                           -- what access_of() returned before the drop
-
--- Unlike opened_at, this is the time of the INSERT. It is NULL in the flows of earlier versions.
-ALTER TABLE _qlog_jobs.flows ADD stored_at timestamptz;
-
-
----- What version 1.8 has added
-
-ALTER TABLE _qlog_jobs.known_queues
-    ADD owner text,             -- the name of the queue's last owner; NULL in rows from before 1.8
-    ADD is_replicated boolean NOT NULL DEFAULT false;   -- by a subscription, and tied to no queue yet
-
--- Some of the jobs that another queue's records hold (holds.sql). Upkeep finds them again.
-CREATE UNLOGGED TABLE _qlog_jobs.held_jobs (
-    qlog_id bigint NOT NULL,    -- of the queue that has the job
-    message_id uuid NOT NULL,
-    consumer_group text COLLATE "C" NOT NULL,
-    queue_id int NOT NULL)      -- of the records
-WITH (vacuum_truncate = off, toast.vacuum_truncate = off);
-CREATE INDEX ON _qlog_jobs.held_jobs (qlog_id);
-
 CREATE UNLOGGED SEQUENCE _qlog_jobs.held_mark MINVALUE 0;           -- the start of a message_id
-
-
----- What version 1.10 has added
-
--- The ids of dropped queues, which upkeep deletes from known_queues once no row has them (gone_queues.sql).
-CREATE UNLOGGED TABLE _qlog_jobs.gone_queues (
-    queue_id int PRIMARY KEY,
-    noticed_by xid8 NOT NULL)   -- a transaction that got its id after the drop had committed
-WITH (vacuum_truncate = off);
-
 CREATE UNLOGGED SEQUENCE _qlog_jobs.gone_mark MINVALUE 0;           -- the time of the next search
+
+
+---- Only dumps and publishers of version 1.3 write to these. old_dumps.sql passes the outcomes on.
+
+CREATE SEQUENCE _qlog_jobs.queue_id_seq AS int;
+CREATE TABLE _qlog_jobs.claims (slot smallint NOT NULL, until timestamptz NOT NULL);
+ALTER TABLE _qlog_jobs.claims REPLICA IDENTITY FULL;
+DO $$ BEGIN
+    FOR slot IN 1 .. 12 LOOP
+        EXECUTE format('CREATE TABLE _qlog_jobs.outcomes_%s (
+            message_id uuid NOT NULL, started_at timestamptz, finished_at timestamptz NOT NULL,
+            expires_at timestamptz NOT NULL, queue_id int NOT NULL, attempt int,
+            slot smallint NOT NULL, consumer_group text NOT NULL, partition text, result json)',
+            slot);
+    END LOOP;
+END $$;

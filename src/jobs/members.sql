@@ -130,7 +130,7 @@ RETURN state NOT IN ('done', 'duplicate')
 CREATE FUNCTION _qlog_jobs.urgency(state text) RETURNS int IMMUTABLE
 RETURN array_position('{lost, dead, stranded, retrying, running}'::text[], state);
 
-CREATE OR REPLACE FUNCTION @extschema@.flow_members(flow_id uuid)
+CREATE FUNCTION @extschema@.flow_members(flow_id uuid)
 RETURNS TABLE (queue text, consumer_group text, message_id uuid, state text, result json,
                error text)
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
@@ -180,7 +180,7 @@ BEGIN
 END $$;
 
 -- The costly columns are computed only if they are selected.
-CREATE OR REPLACE VIEW @extschema@.job_flows WITH (security_invoker) AS
+CREATE VIEW @extschema@.job_flows WITH (security_invoker) AS
     SELECT f.flow_id,
         (SELECT q.queue FROM _qlog_jobs.queues AS q WHERE q.queue_id = f.queue_id) AS queue,
         f.state, f.on_failure,

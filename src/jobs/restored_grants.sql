@@ -2,15 +2,6 @@
 
 ---- A restore drops the grants on the internal tables and the closed functions, as the updates do
 
--- These views are gone, but dumps of earlier versions can have grants on them.
-CREATE VIEW _qlog_jobs.events_to_send AS SELECT WHERE false;
-CREATE VIEW _qlog_jobs.groups AS SELECT WHERE false;
-CREATE VIEW _qlog_jobs.live_queues AS SELECT WHERE false;
-CREATE VIEW _qlog_jobs.members_to_ack AS SELECT NULL AS state, NULL AS result WHERE false;
-CREATE VIEW _qlog_jobs.queue_to_ack AS SELECT WHERE false;
-CREATE VIEW _qlog_jobs.slots AS SELECT WHERE false;
-CREATE VIEW _qlog_jobs.stamps AS SELECT WHERE false;
-
 -- Lists the privileges on the internal tables and views: those of now, and those of installation.
 CREATE VIEW _qlog_jobs.privileges AS
     SELECT c.oid::regclass AS relation, l.is_initial,

@@ -23,7 +23,7 @@ CREATE TRIGGER check_report BEFORE INSERT ON _qlog_jobs.reports
 FOR EACH ROW EXECUTE FUNCTION _qlog_jobs.check_report();
 
 -- A report counts while its job runs the attempt that made it.
-CREATE OR REPLACE VIEW @extschema@.job_progress WITH (security_barrier) AS
+CREATE VIEW @extschema@.job_progress WITH (security_barrier) AS
     SELECT queue, consumer_group, message_id, attempt, reported_at, progress
     FROM (SELECT r.*, (SELECT q.queue FROM _qlog_jobs.queues AS q
                        WHERE q.queue_id = r.queue_id AND q.may_read) AS queue
@@ -34,7 +34,7 @@ CREATE OR REPLACE VIEW @extschema@.job_progress WITH (security_barrier) AS
 COMMENT ON VIEW @extschema@.job_progress IS
 'Shows the last report of each running job that has called job_report in this attempt.';
 
-CREATE OR REPLACE FUNCTION @extschema@.job_report(
+CREATE FUNCTION @extschema@.job_report(
     queue text, message_id uuid, progress json, consumer_group text DEFAULT NULL) RETURNS boolean
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 #variable_conflict use_column
@@ -129,7 +129,7 @@ BEGIN
     FROM (SELECT unnest(ids) EXCEPT SELECT unnest(seen)) AS missing (id);
 END $$;
 
-CREATE OR REPLACE FUNCTION @extschema@.job_status(
+CREATE FUNCTION @extschema@.job_status(
     queue text, message_id uuid, consumer_group text DEFAULT NULL, OUT state text, OUT result json,
     OUT error text, OUT progress json, OUT attempt int, OUT visible_at timestamptz,
     OUT started_at timestamptz, OUT finished_at timestamptz, OUT steps int, OUT last_step text,
@@ -207,7 +207,7 @@ It needs the privilege pop.';
 
 -- A procedure that commits can have no SET clause. It runs with the caller's rights and search path,
 -- so it names the schema of each type, function and operator.
-CREATE OR REPLACE PROCEDURE @extschema@.job_wait(
+CREATE PROCEDURE @extschema@.job_wait(
     queue text, message_id uuid, wait interval DEFAULT '30 s', consumer_group text DEFAULT NULL,
     INOUT state text DEFAULT NULL, INOUT result json DEFAULT NULL, INOUT error text DEFAULT NULL)
 LANGUAGE plpgsql AS $$

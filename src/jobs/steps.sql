@@ -126,7 +126,7 @@ LANGUAGE plpgsql AS $$
 BEGIN
     IF _qlog_jobs.may_have_records(lease_id, message_id) THEN
         RETURN QUERY
-        -- A worker of version 1.5 would take a named wait for another with the same events.
+        -- A named wait is stored as a wait for any event, but a worker must tell the two apart.
         SELECT CASE WHEN _qlog_jobs.is_named_wait(r.kind, r.name) THEN 'wait' ELSE r.kind END,
             r.name, r.state, r.result::pg_catalog.json, r.deadline, r.recorded_at,
             r.ended_at, r.tries, r.error_class, r.error, r.failed_at, r.events, r.winner,

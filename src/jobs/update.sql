@@ -1,12 +1,11 @@
--- The update of qlog_jobs. It leaves the same objects as a new installation.
+-- The update of qlog_jobs. It leaves the same objects as a new installation (src/jobs/join.sh).
 \echo Use "ALTER EXTENSION qlog_jobs UPDATE" to load this file. \quit
 
 -- Other roles may have put objects into the schemas of the extensions, so the script does not
 -- search those. src/jobs/README.md has the rules for names.
 SET LOCAL search_path = pg_catalog, pg_temp;
 
--- The routines contain the name of their schema, and the update replaces only some of them. After a
--- rename, they would contain two names, and renaming the schema back would no longer repair them.
+-- The routines contain the name of their schema, which another role could take after a rename.
 DO $$
 BEGIN
     PERFORM FROM pg_catalog.pg_extension AS e
@@ -28,3 +27,8 @@ SELECT pg_catalog.set_config('qlog_jobs.kept_objects', ARRAY(
     SELECT objid FROM pg_catalog.pg_depend AS d JOIN pg_catalog.pg_extension AS e
         ON (e.tableoid, e.oid) = (d.refclassid, d.refobjid)
     WHERE e.extname = 'qlog_jobs')::text, true);
+
+-- These have no OR REPLACE, so the parts create them anew. Version 1.3 lacks them.
+DROP POLICY IF EXISTS reading ON _qlog_jobs.outcomes_to_list;
+DROP TRIGGER IF EXISTS commit_adding ON _qlog_jobs.notes;
+DROP EVENT TRIGGER IF EXISTS qlog_jobs_restored_grants;

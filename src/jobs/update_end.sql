@@ -23,6 +23,3 @@ BEGIN
     END LOOP;
     PERFORM set_config('qlog_jobs.kept_objects', '', true);
 END $$;
-
-
----- Only in this version

@@ -423,7 +423,7 @@ END $$;
 
 -- The steps take turns, and begin small. So each of them makes progress under a statement_timeout,
 -- and follow-ups do not wait for a long expiry. src/pg/schedule/jobs_upkeep.c has the same steps.
-CREATE OR REPLACE PROCEDURE @extschema@.job_upkeep() LANGUAGE plpgsql AS $$
+CREATE PROCEDURE @extschema@.job_upkeep() LANGUAGE plpgsql AS $$
 DECLARE
     steps pg_catalog.text[] :=
         '{queues, letters, deadlines, resumed, notes, outcomes, flows, steps}';

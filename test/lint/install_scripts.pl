@@ -1,6 +1,6 @@
 #!/usr/bin/perl
-# make install removes the full scripts that earlier releases have installed, because PostgreSQL would prefer them
-# to the chain of updates. This runs that step on a directory with such scripts and with today's. Prints TAP.
+# make install removes the scripts that earlier releases have installed and that this one lacks, because PostgreSQL would
+# still use them. This runs that step on a directory with such scripts and with today's. Prints TAP.
 
 use strict;
 use warnings;
@@ -16,7 +16,7 @@ my $pg_config = $ENV{PG_CONFIG} || 'pg_config';
 my $make = "make -s --no-print-directory PG_CONFIG='$pg_config' DESTDIR='$root'";
 my $folder = $root . qx{'$pg_config' --sharedir} =~ s/\n//r . '/extension';
 
-my @stale = ((map { "qlog--1.$_.sql" } 2 .. 6), map { "qlog_jobs--1.$_.sql" } 4 .. 6);
+my @stale = ((map { "qlog--1.$_.sql" } 2 .. 11), map { ("qlog_jobs--1.$_.sql", "qlog_jobs--1.3--1.$_.sql") } 4 .. 11);
 my @kept = ('pgmq--1.5.sql', map { basename($_) } split ' ', qx{$make show-scripts});
 
 make_path($folder);

@@ -22,11 +22,10 @@ my @installed = split ' ', qx{$make -s --no-print-directory show-scripts};
 die "make does not list the scripts\n" if $? != 0 || !@installed;
 my %path_of = map { basename($_) => $_ } @installed, glob "$pgmq/*.sql";
 
-# A name with a folder is a script that only the tests install.
 sub is_unchanged
 {
 	my ($script) = @_;
-	my $path = $script =~ m{/} ? $script : $path_of{$script};
+	my $path = $path_of{$script};
 
 	return defined $path && -e $path && Digest::SHA->new(256)->addfile($path)->hexdigest eq $sum_of{$script};
 }

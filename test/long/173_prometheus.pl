@@ -150,7 +150,7 @@ my @cases = (
 	(map { $_->[0] => { finding($_->[1]) } } pairs qw(QlogQueuePaused paused QlogQueueFull queue_full
 		QlogQueueWithoutGroups no_groups QlogCommitWaiting commit_waiting QlogDeliveriesFailing many_retries
 		QlogPopTransactionStuck idle_in_transaction QlogPopTransactionStuck blocked_in_transaction
-		QlogLockHeldLong lock_held QlogFinding schedule_invalid QlogFinding jobs_unsafe QlogServerFinding backups_fail)),
+		QlogLockHeldLong lock_held QlogFinding schedule_invalid QlogFinding jobs_held QlogServerFinding backups_fail)),
 	'' => { finding('lock_held', 'info'), finding('behind'), finding('no_consumer') },
 	'' => { server_up => '0x70', server_standby => '1x70', finding('paused'), %half_fail },
 	QlogServerFinding => { server_up => '0x70', server_standby => '1x70', finding('standby_lacks_queues', 'critical') },

@@ -16,7 +16,7 @@ use QlogRelease;
 use Test::More;
 
 my ($release) = slurp_file("$ENV{TEST_INPUTS}/doc/changelog.md") =~ /^## (\S+)/m;
-my $last_release = (QlogHistory::listed())[-1]{version};
+my $last_release = QlogHistory::last_release();
 my ($format) = slurp_file("$ENV{TEST_INPUTS}/src/core/dir/dir.h") =~ /^#define QC_DIR_VERSION (\d+)/m;
 my ($last_format) = slurp_file("$ENV{TEST_INPUTS}/test/stored/$last_release.formats") =~ /^(\d+) \w+ data directory$/m;
 

@@ -41,6 +41,13 @@ sub new
 	return bless { release => $release, dir => $dir, lapsed => $lapsed, nodes => 0 }, $class;
 }
 
+sub is_last
+{
+	my ($self) = @_;
+
+	return $self->{release} eq QlogHistory::last_release();
+}
+
 sub clusters
 {
 	my ($self) = @_;
@@ -157,10 +164,9 @@ sub clusters_open_whole
 {
 	my ($self) = @_;
 	my @clusters = $self->clusters;
-	my $is_last = $self->{release} eq (QlogHistory::listed())[-1]{version};
 
 	is(scalar @clusters, 10, "$self->{release}: ten clusters are stored");
-	$self->opens_whole($_) foreach $is_last || is_full_run() ? @clusters : @USUAL_CLUSTERS;
+	$self->opens_whole($_) foreach $self->is_last || is_full_run() ? @clusters : @USUAL_CLUSTERS;
 	return;
 }
 

@@ -18,15 +18,21 @@ sub stored_clusters_ok
 
 	$release->clusters_open_whole;
 
-	my $node = $release->node('flat-killed');
-	$node->start;
-	$release->shows($node, 'flat-killed', $_, "$_.sql prints the same before the update") foreach qw(look take);
-	$node->stop;
+	# Before the update, only the SQL of the last release must work in full.
+	if ($release->is_last)
+	{
+		my $node = $release->node('flat-killed');
+
+		$node->start;
+		$release->shows($node, 'flat-killed', $_, "$_.sql prints the same before the update") foreach qw(look take);
+		$node->stop;
+	}
 
 	# The server finds the stored handler and schedule of the queue "served" by itself.
 	foreach my $cluster (qw(flat-killed shared-standby-killed))
 	{
-		$node = $release->node($cluster, 'qlog.max_handler_workers = 2');
+		my $node = $release->node($cluster, 'qlog.max_handler_workers = 2');
+
 		$node->start;
 		$node->promote if $cluster =~ /standby/;
 		foreach my $version ('as stored', 'updated')

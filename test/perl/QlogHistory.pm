@@ -18,6 +18,11 @@ sub listed
 	return map { +{ version => $_->[0], kind => $_->[1], checksum => $_->[4] } } grep { $_->[1] ne 'source' } @rows;
 }
 
+sub last_release
+{
+	return (listed())[-1]{version};
+}
+
 # Returns the released versions from this one on, oldest first, from which the extensions can be updated to today's.
 sub versions_from
 {

@@ -43,14 +43,15 @@ freeze_scripts() {
   git archive "$commit" Makefile qlog.control sql src | tar -x -C "$source"
   make -s -C "$source" show-scripts >/dev/null
   "$source/src/pgmq/install.sh" install "$PWD/$source/build"
+  mkdir "$source/jobs"
+  mv "$source"/build/qlog_jobs--*.sql "$source/jobs"
   scripts=("$source"/{build,sql}/*--*--*.sql)
 
-  # The full scripts are frozen for the patch releases, and the next version replaces them.
+  # The full script of qlog and the joined ones of qlog_jobs are frozen for the patch releases, and the next version replaces them.
   if is_patch; then
-    scripts+=("$source/sql/qlog--$released.sql" "$source/build/qlog_jobs--$released.sql")
+    scripts+=("$source/sql/qlog--$released.sql" "$source"/jobs/*.sql)
   else
-    sed -i -E "/  qlog(_jobs)?--$pattern\.sql$/d" test/releases/scripts.sha256
-    cp "$source"/build/qlog_jobs--*--"$released".sql sql/
+    sed -i -E "/  (qlog|qlog_jobs|qlog_jobs--.*)--$pattern\.sql$/d" test/releases/scripts.sha256
   fi
 
   for script in "${scripts[@]}"; do
@@ -67,17 +68,6 @@ begin_qlog() {
   printf '%s\n' \
     "-- qlog $released to $next. A new installation runs qlog--$next.sql instead, and both must leave the same objects." \
     '\echo Use "ALTER EXTENSION qlog UPDATE" to load this file. \quit' >"sql/qlog--$released--$next.sql"
-}
-
-# What follows this line in a file of src/jobs belongs to one version alone.
-begin_jobs() {
-  local marker='^---- Only in this version' tables
-
-  tables=$(sed "1,/$marker/d" src/jobs/new_tables.sql)
-  [ -z "$tables" ] || printf '\n\n---- What version %s has added\n%s\n' "$released" "$tables" >>src/jobs/install.sql
-  sed -i "/$marker/q" src/jobs/new_tables.sql
-  sed -i "/$marker/q" src/jobs/changes.sql
-  sed -i "/$marker/q" src/jobs/update_end.sql
 }
 
 # npm and pip read the version only from their own files.
@@ -97,21 +87,18 @@ begin_changelog() {
   sed -i "0,/^## /s//$section&/" doc/changelog.md
 }
 
-# The tests call the release 2.0.0 "2.0". The comparison keeps the lists of the last two releases.
+# The tests call the release 2.0.0 "2.0". The comparison gets an empty list of differences.
 list_release() {
   local name=${last_release%.0} lists=test/releases/comparison/accepted previous
 
   previous=$(test/releases/history.sh last)
   printf '%-12s %-9s %s\n' "$name" source "$commit" >>test/releases/history.txt
-  find "$lists" -name '*.txt' ! -name "$previous.txt" -delete
   sed "1s/release $previous /release $name /; 2q" "$lists/$previous.txt" >"$lists/$name.txt"
+  rm "$lists/$previous.txt"
 }
 
 freeze_scripts
-if ! is_patch; then
-  begin_qlog
-  begin_jobs
-fi
+is_patch || begin_qlog
 raise_versions
 begin_changelog
 list_release

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Stores the surfaces, clusters, formats and package tests of the last release in history.txt, and adds the tests that use them.
+# Stores the surfaces, clusters, formats and scripts of the last release in history.txt, and adds the tests that use them.
 # Called by "make begin-version". It needs PostgreSQL 15, and takes a few minutes. If a step fails, run this script again.
 set -eu -o pipefail
 unset MAKEFLAGS MAKELEVEL MFLAGS
@@ -31,6 +31,18 @@ store_surfaces() {
   cluster_psql "$server" -c 'CREATE EXTENSION qlog_jobs' -v extension=qlog_jobs -f - \
     <test/releases/surface.sql >"test/releases/qlog_jobs/$release.surface"
   cluster_stop "$server"
+  rm -f "test/releases/$previous".{surface,accepted} "test/releases/qlog_jobs/$previous.surface"
+}
+
+# The build has only today's qlog_jobs, so the tests keep the script of each released version.
+store_scripts() {
+  local folder=$private/scripts version
+
+  version=$(git show "$commit:sql/qlog_jobs.control" | sed -n "s/^default_version = '\(.*\)'/\1/p")
+  mkdir -p "$folder"
+  tar -xf "test/releases/scripts-$previous.tar.xz" -C "$folder"
+  cp "$(test/releases/history.sh source "$commit")/build/qlog_jobs--$version.sql" "$folder"
+  (cd "$folder" && tar -c --owner=0 --group=0 --numeric-owner --mtime=@0 --mode=644 -- *.sql) | xz -9 >"test/releases/scripts-$release.tar.xz"
 }
 
 # list_archive KIND PATH
@@ -41,21 +53,18 @@ list_archive() {
 # The released commit still has the archives of the release before it, so they can leave the tree.
 replace_archives() {
   awk '/^[0-9]/ && $3 == "tree" { print $4 }' "$list" | xargs git rm --quiet
+  sed -i -E '/^[0-9][^ ]* +scripts /d' "$list"
   sed -i -E "/^[0-9]/s/ tree {8}/ $commit/" "$list"
   list_archive clusters "test/stored/$release.tar.xz"
-  list_archive tests "test/releases/clients/$release.tar.xz"
+  list_archive scripts "test/releases/scripts-$release.tar.xz"
 }
 
-# Each test of the previous release gets a successor.
+# The clusters and the dump get the tests that those of the previous release have.
 add_tests() {
-  local file name ending=_${previous//./_}.pl
+  local name
 
-  for file in test/t/releases/*"$ending"; do
-    name=$(basename "$file" "$ending")
-    name=${name#[0-9][0-9][0-9]_}
-
-    # A line with "Needs" has the versions of other packages.
-    sed "/^# Needs/!s/\b${previous//./\\.}\b/$release/g" "$file" >"test/t/releases/${name}_${release//./_}.pl"
+  for name in stored dump; do
+    sed "s/\b${previous//./\\.}\b/$release/g" "test/t/releases/${name}_${previous//./_}.pl" >"test/t/releases/${name}_${release//./_}.pl"
   done
 }
 
@@ -64,7 +73,7 @@ install_release
 store_surfaces
 test/stored/make.sh "$release" "$pg_bindir"
 test/lint/formats.pl --record "$release" >"test/stored/$release.formats"
-test/releases/clients/freeze.sh "$release"
+store_scripts
 replace_archives
 add_tests
 git add --all

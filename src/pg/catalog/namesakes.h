@@ -1,22 +1,21 @@
 /*
  * namesakes.h
- *		Statements that name one of our routines without its argument types.
+ *		A GRANT or REVOKE that names one of our routines without its argument types.
  *
- * PostgreSQL accepts that only for a unique name, so an overload would break a statement that worked in
- * a release. Where a name has several routines, all of qlog, qlog_jobs or qlog_router, the types are filled in:
- * GRANT and REVOKE get all forms, and other statements the one that was released first.
+ * PostgreSQL accepts that only for a unique name. Where a name has several routines, all of qlog, qlog_jobs
+ * or qlog_router, the statement gets all of them.
  */
 #ifndef QLOG_CATALOG_NAMESAKES_H
 #define QLOG_CATALOG_NAMESAKES_H
 
 #include "postgres.h"
 
-#include "nodes/nodes.h"
+#include "nodes/parsenodes.h"
 
-/* Does this utility statement name any routine without types? It reads no catalog. */
-extern bool qlog_namesakes_concern(Node *statement);
+/* Is this a GRANT or REVOKE that names any routine without types? It reads no catalog. */
+extern bool qlog_namesakes_concern(const Node *statement);
 
 /* Fill in the types, in place. A statement that needs none is left as it is. */
-extern void qlog_namesakes_resolve(Node *statement);
+extern void qlog_namesakes_resolve(GrantStmt *statement);
 
 #endif							/* QLOG_CATALOG_NAMESAKES_H */

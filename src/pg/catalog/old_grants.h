@@ -1,9 +1,10 @@
 /*
  * old_grants.h
- *		Restoring a dump that has grants on internal functions of an earlier qlog_jobs.
+ *		Restoring a dump that has grants on internal functions of an earlier release.
  *
- * After GRANT ... ON ALL FUNCTIONS, a dump names each function of the schema _qlog_jobs. The restore
+ * After GRANT ... ON ALL FUNCTIONS, a dump names each function of our extensions. The restore
  * installs today's version, which lacks some of them. Such a grant has nothing to give, so it is skipped.
+ * A grant on a renamed function follows it, as it does in an update.
  */
 #ifndef QLOG_CATALOG_OLD_GRANTS_H
 #define QLOG_CATALOG_OLD_GRANTS_H
@@ -12,7 +13,7 @@
 
 #include "nodes/nodes.h"
 
-/* Is this a GRANT or REVOKE of a restore, on an internal function that is gone? */
-extern bool qlog_grant_is_obsolete(const Node *statement);
+/* Return the statement to run in the place of this one, or NULL if there is none. A changed statement is a copy. */
+extern Node *qlog_old_grant_amend(Node *statement);
 
 #endif							/* QLOG_CATALOG_OLD_GRANTS_H */

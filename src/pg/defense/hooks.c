@@ -15,6 +15,7 @@
 #include "utils/lsyscache.h"
 
 #include "pg/catalog/extension.h"
+#include "pg/catalog/jobs_version.h"
 #include "pg/catalog/tasks.h"
 #include "pg/defense/foreign_keys.h"
 #include "pg/defense/new_triggers.h"
@@ -63,7 +64,9 @@ defense_access_hook(ObjectAccessType access, Oid class, Oid object, int sub, voi
 {
 	if (previous_access_hook != NULL)
 		previous_access_hook(access, class, object, sub, arg);
-	if (access == OAT_POST_CREATE && class == TriggerRelationId && !IsBinaryUpgrade)
+	if (access == OAT_FUNCTION_EXECUTE)
+		qlog_jobs_refuse_outdated_function(object);
+	else if (access == OAT_POST_CREATE && class == TriggerRelationId && !IsBinaryUpgrade)
 		qlog_new_trigger_check(object);
 	else if ((access == OAT_POST_CREATE || access == OAT_POST_ALTER) && class == ExtensionRelationId && !IsBinaryUpgrade)
 		qlog_schema_names_lock_for_script(object);

@@ -68,8 +68,7 @@ new_trigger_read(Oid oid, Trigger *trigger)
  * extensions and the current role may not become the function's owner.
  *
  * Such a function would run the casts of the table's columns, which the table's owner has chosen,
- * with the rights of the function's owner. We check this here because the trigger functions of
- * qlog_jobs before version 1.6 do not check on which table they have fired.
+ * with the rights of the function's owner.
  */
 static void
 new_trigger_check_function(Oid function)

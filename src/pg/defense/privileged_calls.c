@@ -13,6 +13,7 @@
 #include "utils/hsearch.h"
 
 #include "pg/catalog/extension_lock.h"
+#include "pg/catalog/jobs_version.h"
 
 /* The extension of a function that this process has called. The functions of applications have entries too. */
 typedef struct CalledFunction
@@ -70,6 +71,9 @@ privileged_lock_extension_of(Oid function)
 static void
 privileged_hook(FmgrHookEventType event, FmgrInfo *function, Datum *state)
 {
+	/* Triggers and calls from C do not pass the check of the object access hook. */
+	if (event == FHET_START)
+		qlog_jobs_refuse_outdated_function(function->fn_oid);
 	if (event == FHET_START && !IsBinaryUpgrade && superuser())
 		privileged_lock_extension_of(function->fn_oid);
 	if (previous_hook != NULL)
@@ -82,4 +86,5 @@ qlog_privileged_calls_init(void)
 	previous_hook = fmgr_hook;
 	fmgr_hook = privileged_hook;
 	qlog_extension_lock_init();
+	qlog_jobs_version_init();
 }

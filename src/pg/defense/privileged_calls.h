@@ -2,8 +2,8 @@
  * privileged_calls.h
  *		Locking one of our extensions before a function of it runs as a superuser (pg/catalog/extension_lock.h).
  *
- * PostgreSQL calls the hook for each function that is SECURITY DEFINER or has a SET clause. So this also protects the
- * functions of older versions.
+ * PostgreSQL calls the hook for each function that is SECURITY DEFINER or has a SET clause. It also refuses
+ * those of an outdated qlog_jobs (pg/catalog/jobs_version.h).
  */
 #ifndef QLOG_DEFENSE_PRIVILEGED_CALLS_H
 #define QLOG_DEFENSE_PRIVILEGED_CALLS_H

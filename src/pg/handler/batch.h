@@ -14,7 +14,7 @@ typedef enum QlogBatchStop
 	QLOG_BATCH_NO_STOP,
 	QLOG_BATCH_CONFLICT,		/* perhaps with another worker of this handler */
 	QLOG_BATCH_OTHER_CAUSE,		/* such as a full queue, or another message of the same call */
-	QLOG_BATCH_MISSING_SCHEMA,	/* one that is left out of the search path */
+	QLOG_BATCH_MISSING_SCHEMA,	/* one that is left out of the search path, or that of qlog_jobs */
 	QLOG_BATCH_STALE_PROCESS	/* an earlier job may have left the cause in the process */
 } QlogBatchStop;
 

@@ -33,7 +33,9 @@
 #include "pg/base/jsonb_parse.h"
 #include "pg/base/row.h"
 #include "pg/base/sqlstates.h"
+#include "pg/catalog/jobs_version.h"
 #include "pg/handler/leftovers.h"
+#include "pg/handler/missing_jobs.h"
 #include "pg/handler/search_path.h"
 #include "pg/jobs/tables.h"
 #include "pg/message/nack.h"
@@ -518,6 +520,8 @@ call_store_outcomes(const QlogCall *call, FunctionCallInfo ack)
 {
 	const Pop  *pop = call->pop;
 
+	/* This call passes no hook. A plain ack in its place would lose a member of a flow. */
+	qlog_jobs_refuse_outdated();
 	InitFunctionCallInfoData(*ack, &call->prepared->job_ack_batch, ACK_NARGS, DEFAULT_COLLATION_OID, NULL, NULL);
 	ack->args[ACK_QUEUE] = (NullableDatum) {qlog_text_datum(pop->name.text, pop->name.len), false};
 	ack->args[ACK_LEASE_ID] = (NullableDatum) {Int64GetDatum((int64) pop->lease), false};
@@ -726,7 +730,7 @@ qlog_call(QlogCall *call)
 	/*
 	 * Find the cause of the error: a delete of the message, the time limit, a client's cancel, or
 	 * else the function. In the last case, call->why_held is set if the function has only missed a
-	 * schema that is left out of its search path.
+	 * schema that is left out of its search path, or qlog_jobs.
 	 */
 	if (call->is_stopped)
 		call_log_stop(call);
@@ -738,6 +742,10 @@ qlog_call(QlogCall *call)
 	else if (error->sqlerrcode == ERRCODE_QUERY_CANCELED && call->in_session)
 		ReThrowError(error);
 	else
+	{
 		call->why_held = qlog_search_path_explain(call->prepared->left_out, error);
+		if (call->why_held == NULL)
+			call->why_held = qlog_missing_jobs_explain(call->prepared, error);
+	}
 	return error;
 }

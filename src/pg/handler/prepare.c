@@ -33,6 +33,7 @@
 #include "pg/base/compat.h"
 #include "pg/base/row.h"
 #include "pg/catalog/extension.h"
+#include "pg/catalog/jobs_version.h"
 #include "pg/catalog/tasks.h"
 #include "pg/handler/search_path.h"
 #include "pg/handler/trust.h"
@@ -325,6 +326,7 @@ prepare_outcomes(Oid result, QlogPrepared *prepared)
 	Oid			job_ack_batch = prepare_find_job_ack();
 	Oid			of_one_job = prepared->takes == QLOG_TAKES_MESSAGES ? get_element_type(result) : result;
 
+	prepared->has_jobs = qlog_jobs_is_usable();
 	if (!OidIsValid(job_ack_batch))
 		return InvalidOid;
 	fmgr_info(job_ack_batch, &prepared->job_ack_batch);
@@ -392,6 +394,7 @@ qlog_prepare_function(Oid function, QlogPrepared *prepared)
 void
 qlog_prepare_check_outcomes(const QlogPrepared *prepared)
 {
+	qlog_jobs_refuse_outdated();
 	if (!OidIsValid(prepared->job_ack_batch.fn_oid))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),

@@ -40,6 +40,7 @@ typedef struct QlogPrepared
 	QlogTakes	takes;
 	TupleDesc	message_type;
 	FmgrInfo	function;
+	bool		has_jobs;		/* qlog_jobs is installed, and not outdated */
 
 	/* Each of these has no fn_oid if it cannot be used. */
 	FmgrInfo	job_ack_batch;	/* of qlog_jobs */

@@ -25,6 +25,7 @@
 #include "utils/uuid.h"
 
 #include "pg/base/row.h"
+#include "pg/catalog/jobs_version.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
 #include "pg/message/run.h"
@@ -447,6 +448,7 @@ qlog_jobs_finish_move(void)
 {
 	Oid			function = qlog_jobs_function("finish_move", 0, NULL);
 
+	qlog_jobs_refuse_outdated();
 	if (OidIsValid(function))
 		(void) OidFunctionCall0(function);
 }
@@ -506,7 +508,8 @@ qlog_jobs_with_steps(void)
 QlogChoice
 qlog_jobs_asleep(bool latest)
 {
-	return jobs_choose("jobs_asleep", latest);
+	/* A dump must work before the update too. Its sleeping jobs are then plain delayed messages. */
+	return qlog_jobs_is_usable() ? jobs_choose("jobs_asleep", latest) : (QlogChoice) {.given = true};
 }
 
 /*

@@ -5,7 +5,7 @@
 #   run.sh --list
 #
 # A SIDE is a version such as 1.5, a commit or tag, or "tree" for the working tree. By default the new side is the tree, and the old
-# side is in turn each release that has a list in accepted/. A WORD selects the cases whose name contains it.
+# side is the last release. A WORD selects the cases whose name contains it.
 #
 # Environment: QLOG_SEED (1), TEST_JOBS (cases at a time, 8), TEST_DEBUG=0 (builds without assertions), TEST_KEEP=1 (keeps the servers' files).
 set -eu -o pipefail
@@ -39,17 +39,10 @@ install_side() (
   tar -c --dereference -C "$source/src/clients/node" --exclude=node_modules --exclude=test --exclude=example . | tar -x -C "$side/node/qlog-pg"
 )
 
-# compare_with_releases ARGUMENT...: runs this script for each release.
-compare_with_releases() {
-  local list status=0
-  for list in "$here"/accepted/*.txt; do
-    "$here/run.sh" --old "$(basename "$list" .txt)" "$@" || status=$?
-  done
-  return "$status"
-}
-
 main() {
-  local old='' new=tree words=() old_commit new_commit list options=() status=0
+  local last old new=tree words=() old_commit new_commit options=() status=0
+  last=$(test/releases/history.sh last)
+  old=$last
   while [ $# -gt 0 ]; do
     case "$1" in
       --old) old=${2:?needs a side} && shift ;;
@@ -60,14 +53,11 @@ main() {
     esac
     shift
   done
-  [ -n "$old" ] || { compare_with_releases --new "$new" "${words[@]}"; exit; }
   old_commit=$(commit_of "$old")
   new_commit=$(commit_of "$new")
 
-  # A list describes the way from its release to the tree, so it excuses nothing between two other sides.
-  for list in "$here"/accepted/*.txt; do
-    [ "$old_commit $new_commit" != "$(commit_of "$(basename "$list" .txt)") tree" ] || options=(--accepted "accepted/${list##*/}")
-  done
+  # The list describes the way from the last release to the tree, so it excuses nothing between two other sides.
+  [ "$old_commit $new_commit" != "$(commit_of "$last") tree" ] || options=(--accepted "accepted/$last.txt")
 
   test/lib/deps.sh build python3 python3-psycopg
   command -v npm >/dev/null || test/lib/deps.sh only npm

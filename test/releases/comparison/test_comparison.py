@@ -76,7 +76,7 @@ class AcceptedList(unittest.TestCase):
 
     def test_the_real_list_names_a_release_and_only_existing_cases(self):
         lists = list(Path(__file__).with_name("accepted").glob("*.txt"))
-        self.assertEqual(len(lists), 2)
+        self.assertEqual(len(lists), 1)
         for path in lists:
             self.assertLessEqual({case for case, _, _ in parse_accepted(path.read_text(), NAMES)}, set(NAMES))
 

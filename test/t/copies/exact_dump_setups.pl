@@ -21,7 +21,7 @@ $node->sql('create role app login; create database shop owner app');
 $node->safe_psql(
 	'shop', q{
 	create extension qlog_own_schema cascade;
-	create extension qlog_jobs schema qlog version '1.8';
+	create extension qlog_jobs schema qlog;
 	set role app;
 	create table orders as select 1 as id;
 	select queue_push('mail', '1'), queue_push('mail', '2')});

@@ -6,6 +6,7 @@ use warnings;
 use PostgreSQL::Test::Utils;
 use QlogNode;
 use QlogPage;
+use QlogRelease qw(old_jobs);
 use Test::More;
 
 my $node = QlogNode->started('main', extension => 0, conf => [ 'fsync = off', 'jit = off', 'autovacuum = off' ]);
@@ -111,7 +112,7 @@ is(sql(q{set role app; select dba.try('lock _qlog_jobs.reports_to_write, qlog_st
 
 $db = 'released';
 $node->sql("create database $db; grant create on database $db to app");
-sql("create extension qlog; create extension qlog_jobs version '1.4';" . ($grant_all =~ s/GRANTEE/app/gr) . "$helpers; set role app; $application");
+sql(old_jobs($node, '1.4', 'cascade') . ';' . ($grant_all =~ s/GRANTEE/app/gr) . "$helpers; set role app; $application");
 is(sql(q{set role app; set search_path = ''; set check_function_bodies = off; create temp table own ();
 	select count(*), string_agg(distinct dba.try(format('create trigger t after insert on own execute function %s', routine)), ' ')
 	from dba.routines where prosecdef and prorettype = 'trigger'::regtype}), '3|42501', 'the library protects an older qlog_jobs, also in a restore');

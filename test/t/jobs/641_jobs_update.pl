@@ -6,6 +6,7 @@ use warnings;
 use PostgreSQL::Test::Utils;
 use QlogHistory;
 use QlogNode;
+use QlogRelease qw(old_jobs with_old_jobs);
 use Test::More;
 
 my @conf = ('fsync = off', 'jit = off', 'client_min_messages = error');
@@ -20,7 +21,7 @@ $node->sql('create extension qlog; create role app; create role reports');
 my $portrait = slurp_file("$ENV{TEST_INPUTS}/test/lib/portrait.sql") =~ s/extname = 'qlog'/extname = 'qlog_jobs'/r;
 foreach my $before ('', 'alter default privileges revoke execute on functions from public; alter default privileges grant select on tables to reports')
 {
-	my %portrait_after = map { $_ => [ split /\n/, $node->sql("begin; $before; create extension qlog_jobs version '$_'; $update; $portrait rollback") ] } QlogHistory::versions_from('1.3');
+	my %portrait_after = map { $_ => [ split /\n/, $node->sql("begin; $before; @{[ old_jobs($node, $_) ]}; $update; $portrait rollback") ] } QlogHistory::versions_from('1.3');
 	my @new = split /\n/, $node->sql("begin; $before; create extension qlog_jobs; $portrait rollback");
 
 	cmp_ok(scalar @new, '>', 500, 'the portrait shows the extension');
@@ -35,15 +36,6 @@ foreach my $before ('', 'alter default privileges revoke execute on functions fr
 	}
 }
 
-# A replaced object gets a new row. So does a function whose privileges are revoked again, which is why only open ones count.
-my $last_release = (QlogHistory::versions_from('1.3'))[-1];
-my $objects = q{select oid, ctid as place, proname as name, pg_get_functiondef(oid) as definition from pg_proc
-		where oid >= 16384 and prokind <> 'a' and has_function_privilege('app', oid, 'execute')
-	union all select oid, ctid, ev_class::regclass::name, pg_get_ruledef(oid) from pg_rewrite where oid >= 16384};
-is( $node->sql(qq{begin; create extension qlog_jobs version '$last_release'; create table released as $objects; $update;
-		select name from released r join ($objects) n using (oid, name, definition) where n.place <> r.place; rollback}),
-	'', "the update from $last_release replaces nothing that has not changed");
-
 # job_status gains columns under the objects that read it.
 my $status = q{job_status('any', gen_random_uuid())};
 my (undef, $read, $warned) = $node->psql('postgres', qq{begin; $old; select from queue_create('any');
@@ -56,8 +48,8 @@ is($read, "unknown|||||||\nunknown||||||||1\nunknown|0", 'views and functions on
 is(join(' ', $warned =~ /(\w+) would not be restored/g), 'numbered', 'the update names the one that a dump would not restore');
 
 # Outcomes lie in several slots. One queue was renamed and one dropped since the last upkeep, and one flow is due.
-$node->sql(qq{
-	$old;
+$node->sql($old);
+with_old_jobs($node, 'postgres', q{
 	select queue_create(q, '{"lease": "1 h"}'), queue_grant(q, 'app', 'all') from unnest('{pieces, after, dropped, paused}'::text[]) q;
 	select queue_push_batch(q, '{1,2,3,4}', '{ann,bob,NULL,NULL}') from unnest('{pieces, dropped}'::text[]) q;
 	select job_ack(lease_id, message_id, '{"n":  1.0e2}', interval '1 h' * 9 ^ payload::text::int) from unnest('{pieces, dropped}'::text[]) q, queue_pop(q, 4);
@@ -69,7 +61,8 @@ $node->sql(qq{
 	select job_ack(lease_id, message_id, payload::text) from queue_pop('pieces', 2);
 	select queue_reject(lease_id, reason => 'bad') from queue_pop('pieces');
 	create table running as select lease_id, message_id from queue_pop('pieces');
-	select job_report('pieces', message_id, '50') from running;
+	select job_report('pieces', message_id, '50') from running});
+$node->sql(q{
 	select queue_rename('pieces', 'parts'), queue_drop('dropped');
 	select queue_create('dropped'), queue_grant('dropped', 'app', 'all');
 	create view mine as select count(*) from job_outcomes, job_flows, job_progress, job_queues;
@@ -80,14 +73,14 @@ my $flows = q{select flow_id, queue, state, on_failure, members, done, opened_at
 	array(select result::text from flow_members(flow_id) where state = 'done') from job_flows order by 1};
 my $look = "$outcomes; $flows; select failed, held_by from job_flows order by flow_id; table job_progress; table mine";
 my $follow_ups = q{call job_upkeep(); select string_agg(payload #>> '{}', ' ' order by payload #>> '{}') from qlog_messages where queue in ('after', 'paused')};
-my $before = $node->sql($look);
+my $before = with_old_jobs($node, 'postgres', $look);
 
 is(scalar(() = $before =~ /^parts\|/mg), 8, 'there are outcomes and a report to lose');
 
 # A dump relies on the names that upkeep has noted.
-$node->sql('select _qlog_jobs.upkeep_step(1)');
+with_old_jobs($node, 'postgres', 'select _qlog_jobs.upkeep_step(1)');
 system_or_bail('pg_dump', '-Fc', '-f', "$dir/dump", 'postgres');
-my $dumped = $node->sql("$outcomes; $flows");
+my $dumped = with_old_jobs($node, 'postgres', "$outcomes; $flows");
 foreach my $db (qw(parallel triggerless))
 {
 	$node->sql("create database $db");
@@ -99,7 +92,9 @@ foreach my $db (qw(parallel triggerless))
 	is($node->safe_psql($db, "$outcomes; $flows"), $dumped, "the $db restore has the outcomes and flows");
 }
 
-$node->sql("select queue_rename('parts', 'bits'); select _qlog_jobs.upkeep_step(1); select queue_rename('bits', 'parts'); $update");
+$node->sql("select queue_rename('parts', 'bits')");
+with_old_jobs($node, 'postgres', 'select _qlog_jobs.upkeep_step(1)');
+$node->sql("select queue_rename('bits', 'parts'); $update");
 is($node->sql($look), $before, 'after the update, everything looks as before');
 is($node->sqlstate('set role app; select flow_cancel(gen_random_uuid())'), '42501', 'a function stays revoked');
 is($node->sql("$follow_ups; select queue, cause from job_held_flows order by 1"), "due finished\nafter|member\npaused|follow-up", 'upkeep finds what is due, and what is held');
@@ -117,16 +112,17 @@ my $job = q{select flow_push(flow_open('after'), 'parts', '1'); select job_ack(l
 $node->sql('create database publisher');
 $_->[0]->safe_psql($_->[1], "create extension qlog_own_schema cascade; $old; select qlog.queue_create('after'), qlog.queue_create('parts')")
   foreach [ $node, 'publisher' ], [ $other, 'postgres' ];
-sub publish { return $node->safe_psql('publisher', "set search_path = public, qlog; $_[0]") }
+sub publish { return with_old_jobs($node, 'publisher', "set search_path = public, qlog; $_[0]") }
 sub arrive_ok { return ok($other->poll_sql("select count(*) = $_[0] from job_outcomes"), $_[1]) }
 publish("$job; create publication everything for all tables");
 $other->sql("create subscription copy connection '" . $node->connstr('publisher') =~ s/'//gr . "' publication everything");
 $other->poll_sql("select bool_and(srsubstate = 'r') from pg_subscription_rel");
-$other->sql("call job_upkeep(); $update");
+with_old_jobs($other, 'postgres', 'call job_upkeep()');
+$other->sql($update);
 my $pushed = $other->sql('select count(*) from qlog.qlog_messages');
 publish($job);
 arrive_ok(2, 'an updated subscriber gets the outcomes of 1.3');
-publish($update);
+$node->safe_psql('publisher', $update);
 $node->wait_for_catchup('copy');
 $other->sql('alter subscription copy refresh publication with (copy_data = false)');
 publish($job);

@@ -5,6 +5,7 @@ use warnings;
 
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogRelease qw(with_old_jobs);
 use Test::More;
 
 my $node = QlogNode->started('main', extension => 0, conf => [ 'fsync = off', 'jit = off', 'client_min_messages = error' ]);
@@ -27,8 +28,8 @@ foreach my $source (sort keys %sources)
 	my $copy = "${source}_copy";
 
 	$node->sql("create database $_") foreach $source, $copy;
-	$node->safe_psql($source, qq{
-		$sources{$source};
+	$node->safe_psql($source, $sources{$source});
+	with_old_jobs($node, $source, q{
 		create table own (); grant select on own to reports;
 		select queue_create(q), queue_grant(q, 'app', 'all') from unnest('{parts, after}'::text[]) q;
 		select flow_push(flow_open('after'), 'parts', '1');

@@ -1,4 +1,4 @@
-# The functions of qlog_jobs take JSON and durations as drivers send them, and each call that version 1.4 took still finds its function.
+# The functions of qlog_jobs take JSON and durations as drivers send them.
 
 use strict;
 use warnings;
@@ -7,79 +7,12 @@ use QlogNode;
 use QlogWire;
 use Test::More;
 
-srand($ENV{QLOG_SEED} // 1);
 my $node = QlogNode->started('main', extension => 0, conf => [ 'fsync = off', 'jit = off' ]);
-$node->sql("create extension qlog version '1.4'; create extension qlog_jobs version '1.4'");
+$node->sql('create extension qlog_jobs cascade');
 my $c = QlogWire->to($node);
 
 my %oid = (untyped => 0);
 sub oid_of { return $oid{ $_[0] } //= $c->value("select '$_[0]'::regtype::oid") }
-sub any_of { return $_[ rand @_ ] }
-
-# The type that a driver gives a parameter, by the type of the argument. Those that are not listed get the argument's own.
-my %text = map { $_ => 'text' } qw(json interval qlog_json qlog_interval);
-my %varchar = map { $_ => 'varchar' } 'text', keys %text;
-my %drivers = (
-	'node-postgres, asyncpg and pgx' => sub { 'untyped' },
-	'psycopg' => sub { +{ text => 'untyped', json => 'untyped', bigint => 'smallint', integer => 'smallint' }->{ $_[0] } },
-	'psycopg with Jsonb' => sub { +{ text => 'untyped', json => 'jsonb', 'text[]' => 'untyped' }->{ $_[0] } },
-	'JDBC' => sub { +{ %varchar, 'text[]' => 'varchar[]' }->{ $_[0] } },
-	'JDBC with PGobject' => sub { +{ text => 'varchar' }->{ $_[0] } },
-	'JDBC with stringtype=unspecified' => sub { +{ map { $_ => 'untyped' } 'uuid', keys %varchar }->{ $_[0] } },
-	'Npgsql' => sub { $text{ $_[0] } },
-	'Dapper' => sub { +{ interval => 'time' }->{ $_[0] } });
-
-# Any mixture of the types that PostgreSQL takes for an argument.
-my %others = (text => [qw(varchar name bpchar)], interval => ['time'], bigint => [qw(integer smallint)], 'text[]' => ['varchar[]'],
-	'timestamp with time zone' => [qw(date timestamp)], qlog_interval => [qw(interval time text varchar integer)], qlog_json => [qw(json jsonb text)]);
-my $mixture = sub { any_of('untyped', 'untyped', $_[0], @{ $others{ $_[0] } // [] }) };
-
-# The routines of qlog_jobs, and those of qlog that take a duration, whose type the update changes.
-my @routines = map { [ split /\|/ ] } split /\n/, $node->sql(q{
-	select prokind, proname, pronargs - pronargdefaults, array_to_string(proargnames[1:pronargs], ','), array_to_string(proargtypes::regtype[], ',')
-	from pg_proc as p where pronamespace = 'public'::regnamespace and pronargs > 0
-		and (proname ~ '^(job|flow)_' or proname ~ '^queue_' and 'qlog_interval'::regtype = any (proargtypes))
-	order by p.oid::regprocedure::text});
-
-# A call with some optional arguments, the first ones by position and the others by name. Returns its text and the types of its parameters.
-sub random_call
-{
-	my ($routine, $driver) = @_;
-	my ($kind, $name, $required) = @$routine;
-	my ($names, $types) = map { [ split /,/ ] } @$routine[ 3, 4 ];
-	my $by_position = int rand(@$types + 1);
-	my @given = grep { $types->[$_] ne 'anyenum' && ($_ < $required || $_ < $by_position || rand() < 0.4) } 0 .. $#$types;
-	my @arguments = map { ($given[$_] < $by_position ? '' : qq{"$names->[ $given[$_] ]" => }) . '$' . ($_ + 1) } 0 .. $#given;
-
-	return [ ($kind eq 'p' ? 'call' : 'select') . " $name(" . join(', ', @arguments) . ')', map { $driver->($_) // $_ } @$types[@given] ];
-}
-
-# What the server says that the parameters are, or nothing if it refuses the call.
-sub described
-{
-	my ($sql, @types) = @{ $_[0] };
-	my $result = $c->describe($sql, map { oid_of($_) } @types);
-
-	return $result->{error} ? '' : "@{ $result->{params} }";
-}
-
-my %calls;
-foreach my $routine (@routines)
-{
-	foreach my $driver (sort keys %drivers) { push @{ $calls{$driver} }, map { random_call($routine, $drivers{$driver}) } 1 .. 12 }
-	push @{ $calls{'any mixture'} }, map { random_call($routine, $mixture) } 1 .. 150;
-}
-my %before = map { $_ => [ map { described($_) } @{ $calls{$_} } ] } keys %calls;
-
-$node->sql('alter extension qlog update; alter extension qlog_jobs update');
-foreach my $driver (sort keys %calls)
-{
-	my @worked = grep { $before{$driver}[$_] ne '' } 0 .. $#{ $calls{$driver} };
-	my @changed = grep { described($calls{$driver}[$_]) ne $before{$driver}[$_] } @worked;
-
-	cmp_ok(scalar @worked, '>', 200, "$driver: version 1.4 takes the calls");
-	is(join("\n", map { "@{ $calls{$driver}[$_] }" } @changed), '', "$driver: each still works, with the same types of parameters");
-}
 
 # Runs a statement whose parameters are given as pairs of a type and a value, and returns its first row or its error.
 sub run
@@ -130,10 +63,9 @@ foreach my $case ([qw(varchar varchar varchar)], [qw(text text text)], [qw(varch
 like(run('select flow_open($1, $2)', [ 'varchar', 'after' ], [ 'varchar', '{a}' ]), qr/^22P02/, 'text that is not JSON is refused');
 like(run('select flow_open($1, keep => $2)', [ 'varchar', 'after' ], [ 'varchar', 'soon' ]), qr/^22007/, 'and so is text that is no duration');
 
-# A statement that names a function without its types, and a REVOKE that names only its first form.
-$node->sql(q{create role app; select queue_grant('after', 'app', 'push'); comment on function job_ack is 'first'; revoke execute on function job_send from public;
+# A REVOKE that names a function without its types, and one that names only its first form.
+$node->sql(q{create role app; select queue_grant('after', 'app', 'push'); revoke execute on function job_send from public;
 	revoke execute on function flow_open(text, json, text, text, interval) from public});
-is($node->sql(q{select obj_description('job_ack(bigint, uuid, text, interval, boolean)'::regprocedure)}), 'first', 'COMMENT finds the first form');
 is($node->sql(q{select count(*) from pg_proc where proname = 'job_send' and not has_function_privilege('app', oid, 'execute')}), 2, 'REVOKE finds both');
 is($node->sqlstate(q{set role app; select flow_open('after', '1'::jsonb)}), '42501', 'an overload needs the privilege on the first form');
 $c->close;

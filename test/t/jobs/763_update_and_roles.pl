@@ -5,6 +5,7 @@ use warnings;
 
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogRelease qw(old_jobs);
 use Test::More;
 
 my $node = QlogNode->started('main', conf => [ 'fsync = off', 'jit = off', 'client_min_messages = warning' ]);
@@ -27,7 +28,7 @@ is(warnings_of("$old; create table history (flow job_flows, flows job_flows[]); 
 	'and each user of the type job_flows');
 
 # An import creates the extensions as the application's role, and then demotes it.
-$node->sql(qq{set role app; create extension qlog_jobs version '1.4'; $grant; reset role; alter role app nosuperuser; $update});
+$node->sql(qq{set role app; @{[ old_jobs($node, '1.4') ]}; $grant; reset role; alter role app nosuperuser; $update});
 command_ok([qw(pg_dump -U backup -n _qlog_jobs -e qlog_jobs postgres)], 'a backup role of 1.4 can still dump');
 is($node->sql(q{select distinct owner::regrole from (select relowner, relnamespace from pg_class union select proowner, pronamespace from pg_proc) o (owner, schema)
 	where schema = '_qlog_jobs'::regnamespace}), 'app', 'new objects get the owner of the old ones');

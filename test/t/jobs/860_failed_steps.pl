@@ -6,12 +6,13 @@ use warnings;
 
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogRelease qw(old_jobs with_old_jobs);
 use QlogWire;
 use Test::More;
 
 my $node = QlogNode->started('main', conf => [ 'fsync = off', 'jit = off', 'client_min_messages = error' ]);
 local @ENV{qw(PGHOST PGPORT)} = ($node->host, $node->port);
-$node->sql(q{create extension qlog_jobs version '1.4'; select queue_create('long', '{"lease": "1 h", "retry_limit": -1, "retry_delay": "0"}')});
+$node->sql(old_jobs($node, '1.4') . q{; select queue_create('long', '{"lease": "1 h", "retry_limit": -1, "retry_delay": "0"}')});
 my ($db, $worker, $sender) = map { QlogWire->to($node) } 1 .. 3;
 my ($id, $job, $lease);
 
@@ -35,14 +36,13 @@ sub suspend { return "select job_suspend($job, '{a,b}')" }
 sub fail_step { return "select state from job_fail_step($job, '$_[0]', 'Error', 'text')" }
 
 new_job();
-$worker->value("select job_step($job, 'one'), job_wait_for($job, 'a')");
-$worker->value("select job_suspend($job, 'a')");
+with_old_jobs($node, 'postgres', "select job_step($job, 'one'), job_wait_for($job, 'a'); select job_suspend($job, 'a')");
 $db->value('alter extension qlog_jobs update');
 is($db->value("select concat(last_step_name, wait_names) from job_long_jobs()"), 'one{a}', 'a job that version 1.4 left waiting is listed');
 $db->value(send_event('a'));
 pop_job();
-is($worker->value("select string_agg(name || ' ' || state, ', ') from job_resume($job)"), 'one done, a done', 'and goes on with a worker of 1.4');
-is($worker->value(wait_for_any()), 'donea', 'or with a newer one');
+is($worker->value("select string_agg(name || ' ' || state, ', ') from job_resume($job)"), 'one done, a done', 'and goes on with job_resume');
+is($worker->value(wait_for_any()), 'donea', 'or with a wait for any event');
 
 # The sender's transaction begins and ends at each place of the worker's way into sleep.
 new_job();

@@ -1,4 +1,4 @@
-# The records of long jobs follow a redrive to another consumer group: after an update from 1.4, for a role without special rights,
+# The records of long jobs follow a redrive to another consumer group: for a role without special rights,
 # and beside the sender of an event.
 
 use strict;
@@ -9,10 +9,10 @@ use QlogWire;
 use Test::More;
 
 my $node = QlogNode->started('main', conf => [ 'fsync = off', 'jit = off', 'client_min_messages = error' ]);
-$node->sql(q{create extension qlog_jobs version '1.4'; create role ann;
+$node->sql(q{create extension qlog_jobs; create role ann;
 	select queue_create('plain'), queue_create('billed');
 	select queue_grant(q, 'ann', p) from unnest('{plain, billed}'::text[]) q, unnest('{push, pop, manage}'::text[]) p;
-	select queue_create('spare'), queue_subscribe('billed', 'billing'), queue_unsubscribe('billed', '')});
+	select queue_subscribe('billed', 'billing'), queue_unsubscribe('billed', '')});
 my ($operator, $sender) = map { QlogWire->to($node) } 1 .. 2;
 
 my @ids = map { $node->sql("select queue_push('plain', '$_')") } 1 .. 3;
@@ -31,10 +31,6 @@ sub redrive
 	return "select queue_redrive('plain', message_ids => '{@chosen}'::uuid[], to_queue => 'billed')";
 }
 
-is($node->sql(qq{begin; select queue_redrive('plain', message_ids => '{$ids[0]}'::uuid[], only_group => true); commit;
-	select count(queue_import('spare', e, null)) from queue_export('plain') e; select queue_reject(lease_id) from queue_pop('plain');
-	begin; select queue_redrive('plain', to_queue => 'spare'); rollback}), "1\n1\n1\n3", 'an import and a redrive work with version 1.4');
-$node->sql(q{select queue_drop('spare'); alter extension qlog_jobs update});
 $operator->value('set role ann');
 
 is($sender->value("begin; select job_send('plain', '$ids[0]', 'paid')"), 'dead', 'a dead job takes an event');

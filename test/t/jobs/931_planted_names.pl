@@ -19,7 +19,7 @@ $node->sql(q{create role app; create extension qlog_own_schema cascade; alter da
 	set role app; create sequence public.calls});
 my $spy = q{select nextval('public.calls')::text};
 
-$node->sql(q{create extension qlog_jobs schema public version '1.4'});
+$node->sql(q{create extension qlog_jobs schema public; grant create on schema _qlog_jobs to app});
 
 # ---- The internal schema
 
@@ -47,7 +47,7 @@ my ($query) = map { $_->{code} =~ /^(SELECT pg_describe_object.*);/s } page_bloc
 is($node->sql("begin; $overloads{function}; $query; rollback"), 'function _qlog_jobs.unnest(uuid[])', 'the query of the manual lists it');
 
 $node->sql(q{set role app; create function _qlog_jobs.my_report() returns int return 1; reset role;
-	alter extension qlog_jobs update; select flow_open('after'); create database restored});
+	select flow_open('after'); create database restored});
 command_ok([ 'pg_dump', '-Fc', '-f', "$dir/dump", 'postgres' ], 'a function that overloads nothing stops nothing');
 command_ok([ 'pg_restore', '--exit-on-error', '-d', 'restored', "$dir/dump" ], 'and its dump restores');
 

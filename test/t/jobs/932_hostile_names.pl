@@ -18,7 +18,6 @@
 use strict;
 use warnings;
 
-use List::Util qw(uniq);
 use PostgreSQL::Test::Utils;
 use QlogNamesakes;
 use QlogNode;
@@ -33,7 +32,7 @@ use Test::More;
 my $node = QlogNode->started('main', extension => 0, conf => [qw(qlog.max_handler_workers=0 track_functions=all
 	fsync=off jit=off autovacuum=off log_statement=none debug_pretty_print=off)]);
 my $folder = $node->sql(q{select setting from pg_config where name = 'SHAREDIR'}) . '/extension';
-my $twins = QlogNamesakes->new($node, glob "$folder/{qlog,pgmq}*.sql");
+my $twins = QlogNamesakes->new($node, grep { !/released_/ } glob "$folder/{qlog,pgmq}*.sql");
 
 $node->sql('create role app login');
 
@@ -102,7 +101,7 @@ sub verdict
 }
 
 # Returns lists of versions, each to be installed and updated in turn. Together they run each script of the extension.
-# The first list has all versions.
+# The first list has all versions. The update of qlog_jobs from its first version contains all its other updates.
 sub routes
 {
 	my ($extension) = @_;
@@ -110,6 +109,7 @@ sub routes
 	my %versions = map { $_ => pack 'n*', split /\./ } map { @$_ } @scripts;
 	my @chain = sort { $versions{$a} cmp $versions{$b} } keys %versions;
 
+	return ([ @chain[ 0, -1 ] ], [ $chain[-1] ]) if $extension eq 'qlog_jobs';
 	return (\@chain, grep { @$_ == 1 ? $_->[0] ne $chain[0] : @$_ && index(" @chain ", " @$_ ") < 0 } @scripts);
 }
 
@@ -425,13 +425,9 @@ disturbed('dropping a schedule', $everything, role => 'app', work => q{select sc
 	stop_at => 'qlog_stored_schedules');
 
 # This function calls another by the name of their schema, and that one finds no such lease.
-# The library must protect the objects of an older version too.
-foreach my $version (uniq '1.7', $jobs_versions[-1])
-{
-	disturbed("keeping steps in $version", "create extension qlog_jobs version '$version' cascade", role => 'app',
-		stop_at => '_qlog_jobs.outcomes', also => ['swap before'], ends => 'QL001',
-		work => 'set search_path = aside, public; select job_keep_steps(1::bigint, gen_random_uuid())');
-}
+disturbed('keeping steps', 'create extension qlog_jobs cascade', role => 'app',
+	stop_at => '_qlog_jobs.outcomes', also => ['swap before'], ends => 'QL001',
+	work => 'set search_path = aside, public; select job_keep_steps(1::bigint, gen_random_uuid())');
 
 $node->stop;
 done_testing();

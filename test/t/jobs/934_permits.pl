@@ -6,6 +6,7 @@ use warnings;
 
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogRelease qw(old_jobs with_old_jobs without_jobs);
 use QlogWire;
 use Test::More;
 
@@ -70,6 +71,15 @@ subtest 'a redrive takes along the first event of a dead job' => sub {
 		'done', 'and the job has the event in its new queue');
 };
 
+# The library would register the queue through a function that version 1.6 lacks.
+sub reject_after_step
+{
+	my ($database, $step) = @_;
+
+	return with_old_jobs($node, $database, qq{select _qlog_jobs.register(_qlog_jobs.qlog_id_of('first'));
+		select job_step(lease_id, message_id, '$step'), queue_reject(lease_id) from queue_pop('first')});
+}
+
 # Makes a database in which no upkeep has run since a job was redriven and another was imported into a second queue.
 # That queue has other roles than the first, so the jobs need permits.
 sub make_moves
@@ -77,17 +87,20 @@ sub make_moves
 	my ($database, $version) = @_;
 
 	$node->sql("create database $database");
-	$node->safe_psql($database, "create extension qlog; create extension qlog_jobs version '$version'");
+	$node->safe_psql($database, old_jobs($node, $version, 'cascade'));
 	$node->safe_psql(
 		$database, q{select queue_create(q), queue_grant('scratch', 'web', 'all') from unnest('{scratch, first, second}'::text[]) q;
 		select queue_grant('second', 'web', 'pop');
 		create foreign table second_copy (message_id uuid, payload json) server queue_copy options (queue 'second');
 		create foreign table scratch_copy (message_id uuid, payload json) server queue_copy options (queue 'scratch');
-		select queue_push('first', '1'), queue_push('first', '2');
-		select job_step(lease_id, message_id, 'redriven'), queue_reject(lease_id) from queue_pop('first');
-		select queue_redrive('first', to_queue => 'second');
-		select job_step(lease_id, message_id, 'imported'), queue_reject(lease_id) from queue_pop('first');
-		select queue_redrive('first');
+		select queue_push('first', '1'), queue_push('first', '2')});
+
+	my $move = $version eq '1.6' ? \&without_jobs : \&with_old_jobs;
+
+	reject_after_step($database, 'redriven');
+	$move->($node, $database, q{select queue_redrive('first', to_queue => 'second')});
+	reject_after_step($database, 'imported');
+	$move->($node, $database, q{select queue_redrive('first');
 		select queue_import('second', e, null) from queue_export('first') e;
 		select queue_purge('first')});
 	return;
@@ -126,13 +139,10 @@ foreach my $version ('1.6', '1.7')
 
 subtest 'a job that version 1.6 has imported resumes beside its original' => sub {
 	$node->sql('create database both_kept');
-	$node->safe_psql(
-		'both_kept', q{create extension qlog_jobs version '1.6' cascade;
-		select queue_push('first', '1'), queue_create('second');
-		select job_step(lease_id, message_id, 'before'), queue_reject(lease_id) from queue_pop('first');
-		select queue_redrive('first');
-		select queue_import('second', e, null) from queue_export('first') e;
-		alter extension qlog_jobs update});
+	$node->safe_psql('both_kept', old_jobs($node, '1.6', 'cascade') . q{; select queue_push('first', '1'), queue_create('second')});
+	reject_after_step('both_kept', 'before');
+	without_jobs($node, 'both_kept', q{select queue_redrive('first'); select queue_import('second', e, null) from queue_export('first') e});
+	$node->safe_psql('both_kept', 'alter extension qlog_jobs update');
 	is(steps_in('both_kept', 'second'), 'before', 'if both queues have the same roles');
 };
 

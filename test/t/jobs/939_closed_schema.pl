@@ -8,6 +8,7 @@ use List::Util 'uniq';
 use PostgreSQL::Test::Utils;
 use QlogHistory;
 use QlogNode;
+use QlogRelease qw(old_jobs with_old_jobs);
 use QlogWire;
 use Test::More;
 
@@ -25,17 +26,17 @@ $node->sql('create role app login');
 subtest 'only the listed functions are open' => sub {
 	is($node->sql("begin; alter default privileges grant all on functions to app; create extension qlog_jobs; $callable"),
 		"@listed", 'after an installation');
-	is($node->sql("begin; create extension qlog_jobs version '$_'; $grant_all; alter extension qlog_jobs update; $callable"),
+	is($node->sql("begin; @{[ old_jobs($node, $_) ]}; $grant_all; alter extension qlog_jobs update; $callable"),
 		"@listed", "after an update from $_")
 	  foreach QlogHistory::versions_from('1.3');
 
 	my $may_create = q{select has_schema_privilege('app', '_qlog_jobs', 'create')};
 	is($node->sql("begin; alter default privileges grant all on schemas to app; $_; $may_create"), 'f', "no CREATE after $_")
-	  foreach 'create extension qlog_jobs', q{create extension qlog_jobs version '1.6'; alter extension qlog_jobs update};
+	  foreach 'create extension qlog_jobs', old_jobs($node, '1.6') . '; alter extension qlog_jobs update';
 
 	my $dump = PostgreSQL::Test::Utils::tempdir . '/dump';
 	$node->sql('create database old; create database restored');
-	$node->safe_psql('old', "create extension qlog_jobs version '1.6' cascade; $grant_all");
+	$node->safe_psql('old', old_jobs($node, '1.6', 'cascade') . "; $grant_all");
 	system_or_bail('pg_dump', '-Fc', '-f', $dump, 'old');
 	command_ok([ qw(pg_restore --exit-on-error -d restored), $dump ], 'a dump of 1.6 with grants restores');
 	is($node->safe_psql('restored', $callable), "@listed", 'and opens no further function');
@@ -78,15 +79,15 @@ subtest "each listed function is used with the caller's rights" => sub {
 	is(join(' ', grep { !$is_reached{$_} } @listed), '', 'none is called only by privileged code');
 };
 
-is( $node->sql(q{begin; create extension qlog_jobs version '1.6'; select from flow_open('poisoned');
-		update _qlog_jobs.flows set keep = '1000000 years -359999999 days';
-		alter extension qlog_jobs update; select keep from _qlog_jobs.flows}) =~ s/^\s+//r,
+$node->sql(old_jobs($node, '1.6'));
+with_old_jobs($node, 'postgres', q{select flow_open('poisoned'); update _qlog_jobs.flows set keep = '1000000 years -359999999 days'});
+is($node->sql('alter extension qlog_jobs update; select keep from _qlog_jobs.flows; drop extension qlog_jobs'),
 	'1 day', 'the update mends a flow that would make upkeep overflow');
 
 # A PL/pgSQL function that has begun goes on with its old body, which must fit the new objects and privileges.
 # Sleeps and waits are left out, because their own lock_timeout may end them first.
-subtest 'calls of 1.6 that wait for the update succeed' => sub {
-	$node->sql(q{create extension qlog_jobs version '1.6';
+subtest 'calls of the last release that wait for the update succeed' => sub {
+	$node->sql(old_jobs($node, (QlogRelease::names())[-1]) . q{;
 		select queue_create(q, '{"lease": "1 h"}'), queue_grant(q, 'app', 'all') from unnest('{parts, after}'::text[]) q});
 	my $admin = QlogWire->to($node);
 	my $flow = sub { $admin->value(q{select f, flow_push(f, 'parts', '1') from flow_open('after') f}) };

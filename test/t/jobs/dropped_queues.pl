@@ -5,6 +5,7 @@ use warnings;
 
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogRelease qw(old_jobs);
 use Test::More;
 
 my $node = QlogNode->started(
@@ -25,7 +26,7 @@ sub make_database
 	my ($name, $version) = @_;
 
 	$node->sql("create database $name");
-	in_db($name, 'create extension qlog_jobs cascade' . ($version ? " version '$version'" : ''));
+	in_db($name, $version ? old_jobs($node, $version, 'cascade') : 'create extension qlog_jobs cascade');
 	return;
 }
 

@@ -5,13 +5,13 @@ use warnings;
 
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogRelease qw(old_jobs with_old_jobs without_jobs);
 use Test::More;
 
 my $node = QlogNode->started('main', conf => [ 'fsync = off', 'jit = off', 'client_min_messages = error' ]);
 
 $node->sql(
-	q{create extension qlog_jobs version '1.6';
-	create role billing; create role deputy in role billing; create role web; create role producer; create role guest;
+	q{create role billing; create role deputy in role billing; create role web; create role producer; create role guest;
 	grant create on database postgres to billing, web;
 	create table saved (queue text, m qlog_export_row); grant all on saved to public;
 	create function resume(queue text) returns text language plpgsql as $$
@@ -76,14 +76,28 @@ sub pass_a_day
 	return;
 }
 
-my $old_id = drop_with_job('of_1_6');
-$node->sql(q{alter extension qlog_jobs update to '1.7'});
-drop_with_job('of_1_7');
-$node->sql('alter extension qlog_jobs update');
+# Drops the queue of such a job in an old version, and imports the job after the update.
+sub drop_with_job_in
+{
+	my ($version, $queue) = @_;
+	my $id = $node->sql("set role billing; select queue_push('$queue', '1', 'key', 'once', '{}')");
+
+	$node->sql('drop extension if exists qlog_jobs; ' . old_jobs($node, $version));
+	with_old_jobs(
+		$node, 'postgres', qq{select _qlog_jobs.register(_qlog_jobs.qlog_id_of('$queue'));
+		select job_step(lease_id, message_id, 'charge') from queue_pop('$queue');
+		insert into saved select '$queue', m from queue_export('$queue') m});
+	($version eq '1.6' ? \&without_jobs : \&with_old_jobs)->($node, 'postgres', "select queue_drop('$queue')");
+	$node->sql('alter extension qlog_jobs update');
+	import_job($queue, 'billing', 'billing');
+	return $id;
+}
 
 subtest 'a queue that was dropped before the update' => sub {
-	import_job($_, 'billing', 'billing') foreach 'of_1_6', 'of_1_7';
+	drop_with_job_in('1.7', 'of_1_7');
 	is(resume('of_1_7'), 'charge', 'version 1.7 has noted the owner');
+
+	my $old_id = drop_with_job_in('1.6', 'of_1_6');
 	is(resume('of_1_6'), 'held', 'version 1.6 has not');
 	like(finding('of_1_6', 'hint'), qr/as a superuser/, 'so the hint asks for a superuser');
 	follow_hint('of_1_6', $old_id, 'none');

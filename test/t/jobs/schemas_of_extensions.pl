@@ -6,6 +6,7 @@ use warnings;
 
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogRelease qw(old_jobs);
 use QlogWire;
 use Test::More;
 
@@ -61,14 +62,13 @@ SKIP:
 }
 
 my $odd = '"Jobs FROM a.b"';
-$node->sql("drop extension qlog_jobs; create schema $odd authorization team; create extension qlog_jobs schema $odd version '1.3'");
-foreach my $version (split /\n/, $node->sql(q{select version from pg_available_extension_versions
-	where name = 'qlog_jobs' order by string_to_array(version, '.')::int[]}))
+$node->sql("create schema $odd authorization team");
+foreach my $version ((QlogRelease::names())[-1], 'of today')
 {
 	my $team = QlogWire->to($node, user => 'team');
-	my $step = 'select _qlog_jobs.upkeep_step(' . ($version eq '1.3' ? '1)' : q{'flows', 1)});
+	my $step = q{select _qlog_jobs.upkeep_step('flows', 1)};
 
-	$node->sql("alter extension qlog_jobs update to '$version'");
+	$node->sql($version eq 'of today' ? 'alter extension qlog_jobs update' : 'drop extension qlog_jobs; ' . old_jobs($node, $version, "schema $odd"));
 	is($team->query($step)->{error}, undef, "qlog_jobs $version works under its name");
 	$node->sql("alter schema $odd rename to aside; create schema $odd authorization team");
 	is($team->query($step)->{error}, '55000', 'and runs no privileged code after a rename');
@@ -76,7 +76,7 @@ foreach my $version (split /\n/, $node->sql(q{select version from pg_available_e
 	is($node->sqlstate('table qlog.qlog_health'), undef, 'qlog_health still answers');
 	$node->sql("drop schema $odd; alter schema aside rename to $odd");
 }
-$node->sql("drop extension qlog_jobs; create extension qlog_jobs schema $odd version '1.7'; alter schema $odd rename to jobs");
+$node->sql("drop extension qlog_jobs; create extension qlog_jobs schema $odd version '1.3'; alter schema $odd rename to jobs");
 is($node->sqlstate('alter extension qlog_jobs update'), '55000', 'an update under the new name is refused');
 is(told("alter schema jobs rename to $odd; alter extension qlog_jobs update; call $odd.job_upkeep()"), '', 'and works under the old one');
 $node->sql("drop extension qlog_jobs; alter schema $odd rename to jobs; create extension qlog_jobs schema jobs");

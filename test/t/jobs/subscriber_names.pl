@@ -5,6 +5,7 @@ use warnings;
 
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogRelease qw(old_jobs with_old_jobs);
 use Test::More;
 
 my $node = QlogNode->started('main', extension => 0,
@@ -21,7 +22,7 @@ sub make_database
 	my ($name, $version) = @_;
 
 	$node->sql("create database $name; grant create on database $name to billing, web");
-	in_db($name, 'create extension qlog_jobs cascade' . ($version ? " version '$version'" : ''));
+	in_db($name, $version ? old_jobs($node, $version, 'cascade') : 'create extension qlog_jobs cascade');
 	return;
 }
 
@@ -30,8 +31,8 @@ sub work
 {
 	my ($database, $role, @queues) = @_;
 
-	in_db(
-		$database, qq{set role $role; select queue_push('$_', '1'), queue_push('$_', '2');
+	with_old_jobs(
+		$node, $database, qq{set role $role; select queue_push('$_', '1'), queue_push('$_', '2');
 		select job_ack(lease_id, message_id, '1') from queue_pop('$_');
 		select job_step(lease_id, message_id, 'token') from queue_pop('$_')}) foreach @queues;
 	return;

@@ -164,9 +164,9 @@ my @cases = (
 	(map { ["select count(*) from $_"] } qw(qlog_stat_server qlog_stat_follower qlog_stat_replication qlog_stat_log qlog_stat_memory
 		qlog_stat_workers qlog_stat_progress_reclaim qlog_stat_progress_verify qlog_stat_log_history qlog_stat_traces qlog_handlers qlog_devices)),
 	(map { [ "select count(*) from $_", grows => 'queues' ] } qw(qlog_queues qlog_stat_queues qlog_stat_removals qlog_stat_consumer_groups qlog_damage
-		qlog_stat_history qlog_stat_latency qlog_metrics qlog_limits qlog_health qlog_stat_backlog qlog_stat_consumer_groups_1_2())),
+		qlog_stat_history qlog_stat_latency qlog_metrics qlog_limits qlog_health qlog_stat_backlog)),
 	(map { [ "select count(*) from $_", grows => 'contents queues' ] } qw(qlog_stat_partitions qlog_blocked_partitions qlog_files qlog_disk_usage qlog_leases
-		qlog_leases_1_2() qlog_dead_letters qlog_delayed_messages)),
+		qlog_dead_letters qlog_delayed_messages)),
 );
 
 my $queue = q{select queue_drop('job', true); select queue_create('job', '{"lease": "1h"}');};

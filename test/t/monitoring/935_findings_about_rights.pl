@@ -10,21 +10,7 @@ use Test::More;
 
 my $node = QlogNode->started('main', conf => [ 'fsync = off', 'jit = off', 'max_prepared_transactions = 1' ]);
 
-$node->sql('create role guest login');
-
-subtest 'an old qlog_jobs is a finding until its update' => sub {
-	my $finding = q{select severity, detail, hint from qlog_health where finding = 'jobs_unsafe'};
-
-	is($node->sql($finding), '', 'none without the extension');
-	foreach my $version (qw(1.3 1.4 1.5 1.6))
-	{
-		$node->sql("drop extension if exists qlog_jobs; create extension qlog_jobs version '$version'");
-		like($node->sql($finding),
-			qr/^warning\|Version $version of .*superuser.*ALTER EXTENSION qlog_jobs UPDATE/, $version);
-	}
-	$node->sql('alter extension qlog_jobs update');
-	is($node->sql($finding), '', 'none after the update');
-};
+$node->sql('create role guest login; create extension qlog_jobs');
 
 subtest 'a session that holds a step of upkeep is named' => sub {
 	my $guest = QlogWire->to($node, user => 'guest');

@@ -75,7 +75,7 @@ sub steps_found
 }
 
 $node->sql(
-	q{create extension qlog_jobs version '1.6';
+	q{create extension qlog_jobs;
 	create function steps_found(queue text) returns text language plpgsql as $$
 	declare
 		job record;
@@ -125,10 +125,10 @@ sub hold_ends
 	return ended('jobs_held', $how);
 }
 
-subtest 'jobs_held: version 1.6 has not noted the old owner' => sub {
+subtest 'jobs_held: an old version has not noted the owner' => sub {
 	my $id = drop_with_job();
 
-	$node->sql('alter extension qlog_jobs update');
+	$node->sql("update _qlog_jobs.known_queues set owner = null, last_access = null where name = $q");
 	import_job('app');
 	like(hint_of('jobs_held'), qr/run this as a superuser:/, 'the hint');
 	follow(hint_of('jobs_held') =~ s/'ID'/'$id'/r, 'none');

@@ -88,16 +88,10 @@ subtest 'schedule_invalid' => sub {
 	ended('schedule_invalid', 'with a new text');
 };
 
-subtest 'jobs_unsafe and upkeep_held' => sub {
+subtest 'upkeep_held' => sub {
 	my $holder = QlogWire->to($node, user => 'app');
 
-	$node->sql(q{create extension qlog_jobs version '1.6'});
-
-	my ($update) = hint_of('jobs_unsafe') =~ /owner of the extension run (.*)\.$/;
-
-	$node->sql($update);
-	ended('jobs_unsafe', 'with the update');
-
+	$node->sql('create extension qlog_jobs');
 	$holder->value('select pg_advisory_lock(' . $node->sql(q{select '_qlog_jobs.flows'::regclass::oid}) . ', 1)');
 	like(hint_of('upkeep_held', ''), qr/^Its own role or a superuser .*pg_terminate_backend/, 'a session holds upkeep');
 	as('app', 'select pg_terminate_backend(' . $holder->pid . ')');

@@ -130,7 +130,7 @@ sub upgrade_pair
 	is($status, 0, 'qlog_dump reads the stash of 1.0-f6931f8');
 	like($log, qr/epoch epoch=$new previous=$old first_seq=$seq /, 'and its epoch record, which agrees with the log of the primary');
 	like(($standby->qlog_dump)[1], qr/kind=epoch .*old_epoch=$old /, 'also as a part of its directory');
-	like($all, qr/ side=(\d+) lane=\1 side_position=(\d+) lane_position=\2 /, 'fields of effects have the names of both releases');
+	like($all, qr/ side=\d+ side_position=\d+ /, 'fields of effects have their present names');
 	like($log, qr/release .* reason=1 messages=3 batch=0/, 'a release of several messages is read');
 	like($log, qr/nack .* spared=0 reason=again/, 'and so is a nack');
 }

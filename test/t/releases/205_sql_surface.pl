@@ -1,12 +1,13 @@
-# A program written for a release still finds its functions, arguments, defaults, columns and settings.
+# A program written for the last release still finds its functions, arguments, defaults, columns and settings.
+# The exceptions are in test/releases/RELEASE.accepted.
 
 use strict;
 use warnings;
 
 use PostgreSQL::Test::Utils;
+use QlogHistory;
 use QlogNode;
 use QlogRelease;
-use QlogSize;
 use Test::More;
 
 my $inputs = $ENV{TEST_INPUTS} or die 'TEST_INPUTS is not set';
@@ -50,37 +51,24 @@ my $resolves = q{
 		when null_value_not_allowed then return true;
 	end $$;};
 
-# The calls that have survived the update from an earlier release. Only a full run tries them again,
-# because every update leaves the same functions.
-my $survivors = PostgreSQL::Test::Utils::tempdir() . '/survivors';
-append_to_file($survivors, '');
+my $last = QlogHistory::last_release();
+my @accepted = -e "$folder/$last.accepted" ? grep { /^[^#]/ } split /\n/, slurp_file("$folder/$last.accepted") : ();
 
-foreach my $release (QlogRelease::names())
+is(join("\n", sort split /\n/, breaks($last, $today)), join("\n", sort grep { !/^lost / } @accepted), 'the surface has only grown');
+
+QlogRelease::install($node, $last);
+my ($checked, @lost) = split /\n/, $node->safe_psql($last, qq{$resolves
+	create table calls as $calls;
+	create table worked as select distinct call from calls where pg_temp.resolves(call);
+	alter extension qlog update;
+	select count(*) from worked;
+	select call from worked where not pg_temp.resolves(call)});
+cmp_ok($checked, '>', 500, "$checked calls are checked");
+foreach my $pattern (map { /^lost (.*)/ } @accepted)
 {
-	my @accepted = -e "$folder/$release.accepted" ? grep { /^[^#]/ } split /\n/, slurp_file("$folder/$release.accepted") : ();
-
-	is(join("\n", sort split /\n/, breaks($release, $today)), join("\n", sort grep { !/^lost / } @accepted), "$release: the surface has only grown");
-
-	QlogRelease::install($node, $release);
-	truncate $survivors, 0 if is_full_run();
-	my ($checked, @lost) = split /\n/, $node->safe_psql($release, qq{$resolves
-		create table survived (call text);
-		copy survived from '$survivors';
-		create table calls as $calls;
-		create table untried as table calls except table survived;
-		create table worked as select call from untried where pg_temp.resolves(call);
-		alter extension qlog update;
-		create table lost as select call from worked where not pg_temp.resolves(call);
-		copy (table survived union table worked except table lost) to '$survivors';
-		select count(distinct call) from calls where call in (table survived union table worked);
-		table lost});
-	cmp_ok($checked, '>', 500, "$release: $checked calls are checked");
-	foreach my $pattern (map { /^lost (.*)/ } @accepted)
-	{
-		@lost = grep { !/$pattern/ } @lost;
-	}
-	is(join("\n", sort @lost), '', "$release: each call that found its function still does");
+	@lost = grep { !/$pattern/ } @lost;
 }
+is(join("\n", sort @lost), '', 'each call that found its function still does');
 
 foreach my $case (
 	[ 'a lost function', qr/^function\tqueue_drop\t.*\n/m, '', qr/queue_drop: it is gone/ ],
@@ -94,16 +82,13 @@ foreach my $case (
 {
 	my ($what, $old, $new, $found) = @$case;
 
-	like(breaks('1.0-173db48', $today =~ s/$old/$new/r), $found, "the comparison finds $what");
+	like(breaks($last, $today =~ s/$old/$new/r), $found, "the comparison finds $what");
 }
 
 $node->sql('create extension qlog_jobs');
 my $jobs = $node->sql("\\set extension qlog_jobs\n" . slurp_file("$folder/surface.sql")) . "\n";
-foreach my $release (map { m{(qlog_jobs/[^/]+)\.surface$} } glob "$folder/qlog_jobs/*.surface")
-{
-	is(breaks($release, $jobs), '', "$release: the surface has only grown");
-}
-like(breaks('qlog_jobs/1.3', $jobs =~ s/^view\tjob_flows\t.*\n//mr), qr/job_flows: it is gone/, 'the comparison finds a lost view of qlog_jobs');
+is(breaks("qlog_jobs/$last", $jobs), '', 'the surface of qlog_jobs has only grown');
+like(breaks("qlog_jobs/$last", $jobs =~ s/^view\tjob_flows\t.*\n//mr), qr/job_flows: it is gone/, 'the comparison finds a lost view of qlog_jobs');
 $node->stop;
 
 done_testing();

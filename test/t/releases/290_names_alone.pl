@@ -1,4 +1,4 @@
-# Statements that named a routine of a release without its types still work, in qlog and in a router that preloads nothing.
+# GRANT and REVOKE take the name of an overloaded routine without its types, in qlog and in a router.
 
 use strict;
 use warnings;
@@ -9,7 +9,7 @@ use Test::More;
 
 foreach my $extension (qw(qlog qlog_router))
 {
-	my $node = QlogNode->started($extension, extension => 0, conf => [ 'fsync = off', $extension eq 'qlog' ? () : "shared_preload_libraries = ''" ]);
+	my $node = QlogNode->started($extension, extension => 0, conf => ['fsync = off']);
 
 	next if $extension eq 'qlog_router' && !$node->sql("select count(*) from pg_available_extensions where name = 'plproxy'");
 	my ($unique, $names) = split /\|/, $node->sql(qq{
@@ -32,24 +32,11 @@ foreach my $extension (qw(qlog qlog_router))
 	is($node->sql(q{set search_path = '';
 		do $$ begin for i in 1 .. 2 loop
 			revoke all on function public.queue_create, public.queue_drop(text, boolean) from app;
-			alter function public.queue_set cost 7;
 		end loop; end $$;
 		select count(*) from pg_proc where proname in ('queue_create', 'queue_drop') and pronamespace = 'public'::regnamespace
 			and has_function_privilege('app', oid, 'execute')}), 0, "$extension: with a schema, in a block, and beside a signature");
 
-	foreach my $case ([ "comment on routine %s is 'mine'", "obj_description(oid, 'pg_proc') = 'mine'" ],
-		[ 'alter routine %s owner to app', "proowner = 'app'::regrole" ], [ 'alter routine %s cost 9', 'procost = 9' ],
-		[ 'alter routine %s depends on extension plpgsql', "oid in (select objid from pg_depend where deptype = 'x')" ],
-		[ 'alter routine %1$s rename to old_%1$s', "pg_proc.proname ~ '^old_'" ], [ 'alter routine %s set schema aside', "pronamespace = 'aside'::regnamespace" ],
-		[ "alter extension $extension drop routine %s", "pronamespace = 'public'::regnamespace and oid not in (select objid from pg_depend where deptype = 'e')" ])
-	{
-		my ($statement, $changed) = @$case;
-
-		is($node->sql(qq{begin; create schema aside; select format(\$\$$statement\$\$, proname) from released \\gexec
-			select count(*), count(routine) from pg_proc left join released on routine = oid where $changed; rollback}),
-			"$unique|$unique", "$extension: \"$statement\" takes the released form");
-	}
-	is($node->sqlstate('alter function queue_push cost 9'), '42725', "$extension: a name that was never unique chooses no form");
+	is($node->sqlstate('alter function queue_create cost 9'), '42725', "$extension: other statements need the types");
 	$node->sql('create function queue_create(int) returns int return 1');
 	is($node->sqlstate('grant execute on function queue_create to app'), '42725', "$extension: a user's namesake is granted to nobody");
 

@@ -63,8 +63,6 @@ is($after, $before, 'and they stay closed');
 # The new objects are no way around a REVOKE on the functions.
 $node->sql('alter extension qlog update');
 foreach my $case (
-	[ 'qlog_leases', 'qlog_leases_1_2()' ],
-	[ 'qlog_stat_consumer_groups', 'qlog_stat_consumer_groups_1_2()' ],
 	[ 'qlog_stat_consumer_groups', 'qlog_stat_backlog' ],
 	[ 'qlog_dead_letters', 'qlog_dead_letter_rows' ],
 	[ 'qlog_delayed_messages', 'qlog_delayed_message_rows' ],

@@ -1,30 +1,12 @@
-# A dump that release 1.5 has made restores whole: definitions, messages, pgmq's queues, outcomes, flows, steps,
-# handlers and schedules.
+# A dump that release 1.5 has made restores whole: definitions, messages, pgmq's queues, outcomes, flows,
+# steps, handlers and schedules.
 use strict;
 use warnings;
 
 use QlogArchived;
-use QlogNode;
+use QlogArchivedTests;
 use Test::More;
 
-my $release = QlogArchived->new('1.5');
-my $node = QlogNode->started('main', extension => 0, conf => ['fsync = off']);
-
-# The objects of the dump belong to "postgres", whoever runs the test.
-$node->sql(q{select 'create role postgres superuser login' where to_regrole('postgres') is null \gexec});
-local $ENV{PGUSER} = 'postgres';
-$node->sql('create role keeper; create role writer; create role reader; create role runner login; create database restored');
-my ($failed, undef, $errors) = $node->psql('restored', '\i ' . $release->dump_file);
-is($failed, 0, 'the dump is restored') or diag $errors;
-$release->shows($node, 'dump', 'look_dump', 'has all that was dumped');
-
-$node->stop('immediate');
-$node->start;
-$release->shows($node, 'dump', 'look_dump', 'also after a crash');
-
-is($node->safe_psql('restored', 'select count(*) from fixture.handled where schedule is not null'), 0, 'its schedules are held');
-$node->safe_psql('restored', 'select qlog_finish_move()');
-ok($node->poll_query_until('restored', q{select bool_or(schedule = 'each second') from fixture.handled}), 'and tick for their handler after the move');
-$node->stop;
+stored_dump_ok(QlogArchived->new('1.5'));
 
 done_testing();

@@ -6,6 +6,7 @@ use warnings;
 
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogRelease qw(old_jobs);
 use Test::More;
 
 my $node = QlogNode->started('main', extension => 0, conf => [ 'fsync = off', 'jit = off' ]);
@@ -32,7 +33,7 @@ foreach my $case ((map { [ 'qlog', $_, '' ] } qw(1.4 1.6)),
 	map { [ 'qlog_jobs', $_, 'create extension qlog;' ] } qw(1.3 1.4 1.6))
 {
 	my ($extension, $version, $needed) = @$case;
-	my $install = "$needed create extension $extension version '$version'";
+	my $install = $needed . ($extension eq 'qlog' ? "create extension qlog version '$version'" : old_jobs($node, $version));
 	my @today = members($extension, "$needed create extension $extension");
 	my %old = map { $_ => 1 } members($extension, $install);
 	my @added = grep { !$old{$_} } @today;
@@ -50,7 +51,7 @@ foreach my $case ((map { [ 'qlog', $_, '' ] } qw(1.4 1.6)),
 	($count, $said) = rehearse("$namesakes; $needed create extension $extension; $calls");
 	is($count, scalar keys %names, 'a new installation passes them too') or diag $said;
 
-	# The update from 1.3 stops at the names of 1.4, so each round takes the clashes that the last error has not listed.
+	# The chain of updates stops at the first version with a clash, so each round takes the clashes that the last error has not listed.
 	my @unlisted = @added;
 	for (my $before = 0; @unlisted && @unlisted != $before;)
 	{
@@ -65,7 +66,7 @@ foreach my $case ((map { [ 'qlog', $_, '' ] } qw(1.4 1.6)),
 }
 
 # The remedies work, for the update and for a dump.
-my $old = q{create extension qlog version '1.4'; create extension qlog_jobs version '1.4'};
+my $old = q{create extension qlog version '1.4'; } . old_jobs($node, '1.4');
 my $dump = $node->basedir . '/dump.sql';
 
 $node->sql("$old; create table job_removals as select 'mine' as job; create type qlog_schedules as enum ();" . own_function('job_history(int)'));

@@ -5,6 +5,7 @@ use warnings;
 
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogRelease qw(old_jobs);
 use Test::More;
 
 my $node = QlogNode->started('main', extension => 0, conf => [ 'fsync = off', 'jit = off' ]);
@@ -19,7 +20,7 @@ sub install
 	my ($database, $version, $before, $after) = @_;
 
 	$node->sql("create database $database");
-	$node->safe_psql($database, qq{$before; create extension qlog version '$version'; create extension qlog_jobs version '$version'; $after;
+	$node->safe_psql($database, qq{$before; create extension qlog version '$version'; @{[ old_jobs($node, $version) ]}; $after;
 		select queue_create('orders'), queue_grant('orders', 'The app', 'all'), queue_push('orders', '1')});
 	return;
 }

@@ -7,10 +7,12 @@ use warnings;
 use IPC::Run;
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogRelease qw(old_jobs);
 use QlogWire;
 use Test::More;
 
 my $node = QlogNode->started('main', extension => 0, conf => [ 'fsync = off', 'jit = off', 'client_min_messages = error' ]);
+my $last = (QlogRelease::names())[-1];
 
 sub waits_for_lock
 {
@@ -51,9 +53,11 @@ foreach my $case (
 	[ { qlog => '1.0' }, qw(qlog_metrics qlog_dumped_queues) ],
 	[ { qlog => '1.1' }, qw(qlog_messages qlog_leases) ],
 	[ { qlog => '1.2' }, qw(qlog_metrics qlog_leases) ],
-	[ { qlog => '1.3', qlog_jobs => '1.3' }, qw(job_flows _qlog_jobs.known_queues) ],
-	[ { qlog => '1.4', qlog_jobs => '1.4' }, qw(job_outcomes _qlog_jobs.notes) ],
-	[ { qlog => '1.4', qlog_jobs => '1.4' }, qw(job_flows qlog_metrics) ],
+	[ { qlog => '1.3', qlog_jobs => '1.3' }, qw(_qlog_jobs.flows _qlog_jobs.known_queues) ],
+	[ { qlog => '1.4', qlog_jobs => '1.4' }, qw(_qlog_jobs.outcomes _qlog_jobs.notes) ],
+	[ { qlog => '1.8', qlog_jobs => '1.8' }, qw(job_flows qlog_metrics) ],
+	[ { qlog => $last, qlog_jobs => $last }, qw(job_outcomes _qlog_jobs.notes) ],
+	[ { qlog => $last, qlog_jobs => $last }, qw(job_flows qlog_leases) ],
 	[ { qlog => '1.2', pgmq => '1.12.0' }, qw(pgmq.meta pgmq.topic_bindings) ])
 {
 	my ($versions, @relations) = @$case;
@@ -62,7 +66,7 @@ foreach my $case (
 	my $from = join ' and ', map { "$_ $versions->{$_}" } @extensions;
 
 	$node->sql(join '; ', 'drop extension if exists qlog cascade', 'drop schema if exists pgmq',
-		map { "create extension $_ version '$versions->{$_}'" } @extensions);
+		map { $_ eq 'qlog_jobs' ? old_jobs($node, $versions->{$_}) : "create extension $_ version '$versions->{$_}'" } @extensions);
 	is(update_beside($update, @$_), '', "from $from, beside a reader of @$_") foreach [@relations], [ reverse @relations ];
 }
 
@@ -155,7 +159,7 @@ subtest 'behind a long transaction, the update holds back nobody for good' => su
 };
 
 # A call that waits for the update goes on with the new version.
-$node->sql(q{create extension qlog_jobs version '1.4'; select queue_create('parts'), queue_create('after')});
+$node->sql(old_jobs($node, $last) . q{; select queue_create('parts'), queue_create('after')});
 my ($admin, $app) = map { session($_) } qw(admin app);
 my $work = q{select job_ack(lease_id, message_id, '1') from queue_pop('parts')};
 $app->query(q{select flow_push(flow_open('after'), 'parts', '1') from generate_series(1, 2)});
@@ -164,7 +168,7 @@ $admin->query('begin; alter extension qlog_jobs update');
 $app->send_query($work);
 waits_for_lock('app');
 $admin->query('commit');
-is($app->result->{error}, undef, 'a call that was under way succeeds after the update from 1.4');
+is($app->result->{error}, undef, 'a call that was under way succeeds after the update');
 $_->close foreach $admin, $app;
 is($node->sql(q{call job_upkeep(); select count(*) from queue_peek('after')}), 2, 'and both flows finish');
 $node->stop;

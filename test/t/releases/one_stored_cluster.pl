@@ -7,6 +7,6 @@ use QlogHistory;
 use Test::More;
 
 QlogArchived::require_platform();
-QlogArchived->new((QlogHistory::listed())[-1]{version})->opens_whole('flat-killed');
+QlogArchived->new(QlogHistory::last_release())->opens_whole('flat-killed');
 
 done_testing();

@@ -1,3 +1,0 @@
-
-
----- Only in this version: new and changed functions, views and triggers

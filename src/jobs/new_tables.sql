@@ -1,3 +1,0 @@
-
-
----- Only in this version: new tables, columns and indexes
