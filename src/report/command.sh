@@ -46,7 +46,7 @@ set_option() {
 }
 
 query() {
-  PGCLIENTENCODING=UTF8 PGAPPNAME=qlog_report "$psql" -XAtq -v VERBOSITY=terse -v last="$last" \
+  PGCLIENTENCODING=UTF8 PGAPPNAME=qlog_report psql -XAtq -v VERBOSITY=terse -v last="$last" \
     ${dbname:+--dbname="$dbname"} <<'END_OF_QUERY'
 @include query.sql
 END_OF_QUERY
@@ -96,14 +96,15 @@ while [ $# -gt 0 ]; do
   shift
 done
 
-psql=$(dirname "$0")/psql
-[ -x "$psql" ] || psql=psql
+# The psql of the same installation goes first.
+PATH=$(dirname "$0"):$PATH
 
 # The data comes first, so that a failed query leaves an older report as it is.
 data=$(query) || fail 2 'the connection failed' 'Check --host, --port, --dbname and --username.'
 case $data in
   '{'*) ;;
   'no extension') fail 2 'the extension qlog is not installed in this database' 'Name the database of the queues with --dbname.' ;;
+  'older than '*) fail 2 "the extension qlog is $data" 'As a superuser, run: ALTER EXTENSION qlog UPDATE' ;;
   'no interval') fail 2 "--last cannot be \"$last\"" "Give a duration with a unit, such as '2 hours'." ;;
   'error 42501') fail 2 'could not read the statistics' 'The role needs: GRANT pg_monitor TO the_role;' ;;
   *) fail 2 'could not read the statistics' ;;

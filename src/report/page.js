@@ -89,7 +89,7 @@ function table(title, note, list, columns) {
 
 // Show the rows of qlog_health, which has the worst first. Many of one kind are cut short.
 function findings() {
-  const {health = [{severity: 'warning', detail: 'This version of the extension has no findings.', hint: 'Run ALTER EXTENSION qlog UPDATE.'}]} = data;
+  const {health} = data;
   const kinds = new Map(health.map(row => [row.severity + row.finding, []]));
   for (const row of health) kinds.get(row.severity + row.finding).push(row);
   const found = [...kinds.values()].map(alike => [

@@ -1,12 +1,18 @@
 -- Prints one JSON object, or the reason why there is none.
 SET search_path = pg_catalog;
 SET jit = off;
-SELECT count(*) = 0 AS missing, min(extnamespace::regnamespace::text) AS schema FROM pg_extension WHERE extname = 'qlog' \gset
+\set oldest 1.11
+SELECT count(*) = 0 AS missing, min(extnamespace::regnamespace::text) AS schema,
+  bool_or(string_to_array(extversion, '.')::int[] < string_to_array(:'oldest', '.')::int[]) AS outdated
+FROM pg_extension WHERE extname = 'qlog' \gset
 \if :ERROR
   \echo error :SQLSTATE
   \quit
 \elif :missing
   \echo no extension
+  \quit
+\elif :outdated
+  \echo older than :oldest
   \quit
 \endif
 
@@ -17,8 +23,7 @@ SELECT now() - :'last'::interval AS since \gset
   \echo no interval
   \quit
 \endif
-SELECT state IN ('ready', 'standby') AS serves, to_regclass(:'schema' || '.qlog_health') IS NOT NULL AS judges
-FROM :schema.qlog_stat_server \gset
+SELECT state IN ('ready', 'standby') AS serves FROM :schema.qlog_stat_server \gset
 \if :ERROR
   \echo error :SQLSTATE
   \quit
@@ -40,9 +45,7 @@ SELECT replace(json_build_object(
     SELECT json_build_array(queue, at, pushed, acked, nacked + expired, depth, live_bytes, oldest_age, wait_p50, wait_p99)
     FROM :schema.qlog_stat_history WHERE at >= :'since'),
 \endif
-\if :judges
   'health', ARRAY(SELECT to_json(h) FROM :schema.qlog_health AS h),
-\endif
   'state', (SELECT state FROM :schema.qlog_stat_server),
   'workers', ARRAY(SELECT to_json(w) FROM :schema.qlog_stat_workers AS w),
   'follower', (SELECT to_json(f) FROM :schema.qlog_stat_follower AS f),

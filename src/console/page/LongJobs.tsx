@@ -165,8 +165,8 @@ export function LongJobs(): ReactElement {
       <VisuallyHidden><Title order={1}>Long jobs</Title></VisuallyHidden>
       {read.data !== null ? <Lists filter={filter} read={read} /> : (
         <Panel title="Long jobs">
-          <Text size="sm" mb="sm">This list needs the extension qlog_jobs in version 1.5 or later. A superuser installs or updates it.</Text>
-          <Listing label="SQL">{'CREATE EXTENSION IF NOT EXISTS qlog_jobs SCHEMA qlog; -- or the schema that qlog is in\nALTER EXTENSION qlog_jobs UPDATE;'}</Listing>
+          <Text size="sm" mb="sm">This list needs the extension qlog_jobs. A superuser installs it.</Text>
+          <Listing label="SQL">CREATE EXTENSION qlog_jobs SCHEMA qlog; -- or the schema that qlog is in</Listing>
         </Panel>
       )}
     </Stack>

@@ -125,7 +125,7 @@ function Schedules({ rows, named }: { rows: CheckedSchedule[]; named: boolean })
 /** A queue without handlers and schedules shows nothing of this. */
 export function WorkOfQueue({ queue }: { queue: string }): ReactNode {
   return (
-    <Loaded read={useRead('tasks', { queue })} height={0}>{(work) => work && (
+    <Loaded read={useRead('tasks', { queue })} height={0}>{(work) => (
       <>
         {work.handlers.length > 0 && <Handlers rows={work.handlers} named={false} />}
         {work.schedules.length > 0 && <Schedules rows={work.schedules} named={false} />}
@@ -151,7 +151,7 @@ export function Work(): ReactElement {
       <TimetableFindings />
       <TextInput type="search" size="xs" label="Search handlers and schedules" w={240} data-search value={search ?? ''}
         onChange={(event) => change({ search: event.target.value }, true)} />
-      <Loaded read={useRead('tasks', { search })} height={300}>{(work) => (work === null ? <Empty>Handlers and schedules need qlog 1.5 or newer.</Empty> : (
+      <Loaded read={useRead('tasks', { search })} height={300}>{(work) => (
         <>
           {work.handlers.length > 0 && <Handlers rows={work.handlers} named />}
           {work.schedules.length > 0 && <Schedules rows={work.schedules} named />}
@@ -160,7 +160,7 @@ export function Work(): ReactElement {
           )}
           <RunnerSchedules schedules={work.runner_schedules} named />
         </>
-      ))}</Loaded>
+      )}</Loaded>
     </Stack>
   );
 }

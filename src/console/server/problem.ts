@@ -8,7 +8,18 @@ export class Trouble extends Error {
   }
 }
 
-export const UPDATE_HINT = 'Install qlog 1.2 or newer, restart PostgreSQL, and run ALTER EXTENSION qlog UPDATE in this database.';
+const OLDEST_VERSION = '1.11';
+
+/** Takes the versions of the installed extensions by their names, and throws if one is too old. Versions compare as numbers. */
+export function refuseOutdated(versions: Record<string, string>): void {
+  const outdated = Object.entries(versions).filter(([, version]) => version.localeCompare(OLDEST_VERSION, 'en', { numeric: true }) < 0);
+  if (outdated.length === 0) return;
+  throw new Trouble({
+    kind: 'version', title: 'This qlog is too old for the console',
+    detail: `The database has ${outdated.map((each) => each.join(' ')).join(' and ')}. The console needs at least ${OLDEST_VERSION}.`,
+    hint: `As a superuser, run in this database: ${outdated.map(([name]) => `ALTER EXTENSION ${name} UPDATE`).join('; ')}`,
+  });
+}
 
 export function unreachable(error: unknown): Trouble {
   // If a name has several addresses, Node.js reports their errors as one without a message.
@@ -63,8 +74,6 @@ export function problemOf(error: unknown): Problem {
     case '55000':
       // A paused queue has this code too, and concerns only the action that met it.
       return /paused/.test(error.message) ? { kind: 'failed', title: 'The queue is paused', ...told } : { kind: 'service', title: 'qlog is out of service', ...told };
-    case '42P01': case '42703': case '42883':
-      return { kind: 'version', title: 'This qlog is too old for the console', ...told, hint: UPDATE_HINT };
     default:
       return { kind: 'failed', title: 'PostgreSQL reports an error', ...told };
   }

@@ -261,8 +261,8 @@ run({
     assert.equal(await sql('SELECT paused FROM qlog_queues'), 'pop');
   },
 
-  async 'the pages work with the extension of 1.10, and on a standby'() {
-    await sql(`DROP EXTENSION qlog; CREATE EXTENSION qlog VERSION '1.10'; SELECT queue_create('jobs', '${KEEP}')`);
+  async 'the pages work on a standby'() {
+    await sql(`SELECT queue_create('jobs', '${KEEP}')`);
     await fill('jobs', 17, 17);
     await finish('jobs');
     await die('jobs', 2, 'down');

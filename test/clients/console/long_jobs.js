@@ -12,8 +12,8 @@ const rows = (page) => panel(page, 'Long jobs').locator('tbody tr');
 const due = () => sql("SELECT payload FROM qlog_messages WHERE state = 'ready' OR visible_at <= now() ORDER BY payload::text");
 
 /** A console remembers the extensions for a moment, so each test starts its own after this. */
-async function withJobs(version) {
-  await sql(`CREATE SCHEMA "Odd jobs"; GRANT USAGE ON SCHEMA "Odd jobs" TO PUBLIC; CREATE EXTENSION qlog_jobs SCHEMA "Odd jobs" ${version ? `VERSION '${version}'` : ''};
+async function withJobs() {
+  await sql(`CREATE SCHEMA "Odd jobs"; GRANT USAGE ON SCHEMA "Odd jobs" TO PUBLIC; CREATE EXTENSION qlog_jobs SCHEMA "Odd jobs";
     SET search_path = public, "Odd jobs"; SELECT queue_create('jobs', '{"lease": "1 h"}')`);
   atEnd(() => sql('DROP SCHEMA "Odd jobs" CASCADE'));
   return startConsole();
@@ -144,8 +144,8 @@ run({
     await shows(panel(page, 'Steps'), /1 to 50 of 60 records.* step part 1 .* step part 50$/);
   },
 
-  ...Object.fromEntries([undefined, '1.4'].map((version) => [`jobs that would go on waiting are left out, with qlog_jobs ${version ?? 'of today'}`, async () => {
-    const at = await withJobs(version);
+  async 'jobs that would go on waiting are left out'() {
+    const at = await withJobs();
     const waiter = await suspended(1, 'ask', EVENT, 'approval');
     const sleeper = await suspended(2, 'ask', SLEEP, 'nap');
     await sql("SELECT queue_push('jobs', '3', delay => '1 day')");
@@ -171,7 +171,6 @@ run({
     // A request without the option wakes a job, and its answers have no further field.
     const action = { kind: 'run', target: { filter: { queue, state: 'delayed' }, picked: [{ id: waiter.id, group: '' }] } };
     assert.deepEqual(Object.keys((await at.api('preview', action)).answer), ['id', 'count', 'counted_at', 'sql']);
-    assert.deepEqual(Object.keys((await at.api(`steps?queue=jobs&id=${waiter.id}`)).answer[0].records[0]), ['kind', 'name', 'state', 'result', 'recorded_at', 'total']);
     assert.equal((await at.act({ ...action, skip_unaffected: true }, 1)).touched, 0);
     const manager = await withRole('manager', 'manage');
     assert.deepEqual((await manager.api('preview', { ...action, skip_unaffected: true })).answer.unaffected, { waiting: null, due: 0 });
@@ -184,15 +183,15 @@ run({
     assert.equal(await due(), '2');
     await sleeper.take();
 
-    // Among many messages the waits are found in another way, which qlog_jobs 1.4 lacks.
+    // Among many messages the waits are found in another way.
     await waiter.call("job_suspend('approval')");
     await sql("SELECT count(*) FROM queue_push_batch('jobs', array_fill('0'::text, '{2000}'), delay => '1 day')");
     const all = { kind: 'run', target: { filter: action.target.filter }, skip_unaffected: true };
     const { count, unaffected } = (await at.api('preview', all)).answer;
-    assert.deepEqual([count, unaffected.waiting, (await at.act(all, count)).touched], version ? [2001, null, 2001] : [2000, 1, 2000]);
+    assert.deepEqual([count, unaffected.waiting, (await at.act(all, count)).touched], [2000, 1, 2000]);
     await link(page, 'Long jobs').click();
-    await shows(panel(page, 'Long jobs'), version ? /needs the extension qlog_jobs in version 1.5/ : /event approval/);
-  }])),
+    await shows(panel(page, 'Long jobs'), /event approval/);
+  },
 
   async 'a job names the session whose lock blocks its worker or its message'(at) {
     await sql('CREATE TABLE stock AS SELECT 1 AS n');
@@ -325,6 +324,6 @@ run({
     assert.equal((await at.act({ kind: 'resume', queue, side: 'both' }, 0)).answer, undefined);
     assert.equal((await at.act({ kind: 'cancel-flow', flow: await sql('SELECT gen_random_uuid()') }, 0)).problem.title, 'This database has no flows');
     await link(page, 'Long jobs').click();
-    await shows(panel(page, 'Long jobs'), /CREATE EXTENSION IF NOT EXISTS qlog_jobs/);
+    await shows(panel(page, 'Long jobs'), /CREATE EXTENSION qlog_jobs/);
   },
 });

@@ -22,7 +22,7 @@ run({
     await fill(queue, 1, 1);
     const page = await open('handlers', {}, { clock: true });
     await shows(page.locator('main'), /sees no handler or schedule/);
-    assert.deepEqual((await api('work')).answer, { handlers: [], schedules: [] });
+    assert.deepEqual((await api('tasks')).answer.schedules, []);
 
     const name = odd('s');
     await sql(`CREATE ROLE reader LOGIN; CREATE FUNCTION public.refuse(jsonb) RETURNS void LANGUAGE plpgsql AS 'BEGIN RAISE ''no <b>luck</b>''; END'`);
@@ -48,11 +48,11 @@ run({
     assert.equal(await paused(), 'f');
 
     const reader = await startConsole([], { PGUSER: 'reader' });
-    const { schedules } = (await reader.api('work')).answer;
+    const { schedules } = (await reader.api('tasks')).answer;
     assert.deepEqual([...new Set(schedules.map((row) => `${row.queue} ${row.may_change}`))], ['jobs false']);
     assert.equal((await reader.act({ kind: 'run-schedule', queue, name: 'user 1' }, 1)).problem.kind, 'privilege');
     const readOnly = await startConsole(['--read-only']);
-    assert.equal((await readOnly.api('work')).answer.schedules[0].may_change, false);
+    assert.equal((await readOnly.api('tasks')).answer.schedules[0].may_change, false);
     assert.equal((await readOnly.act({ kind: 'pause-schedule', queue, name: 'user 1' }, 0)).kind, 'refused');
   },
 

@@ -2,16 +2,10 @@
 'use strict';
 
 const assert = require('node:assert/strict');
-const { atEnd, becomes, connect, go, link, open, panel, run, shows, sql, startConsole } = require('./support');
+const { atEnd, becomes, connect, go, link, open, panel, run, shows, sql } = require('./support');
 
 const rows = (page, name) => panel(page, name).locator('tbody tr');
 const tick = (queue, name, payload = '1') => sql('SELECT schedule_set($1::text, $2, $3, $4::json), schedule_run($1, $2)', queue, name, '1000 days', payload);
-
-/** Returns a console for this version of the extension. A new one does not remember the last version. */
-async function withVersion(version) {
-  await sql(`DROP EXTENSION qlog; CREATE EXTENSION qlog ${version ? `VERSION '${version}'` : ''}`);
-  return startConsole();
-}
 
 /** Makes a schedule of each kind. The job of the queue "slow" runs until the test ends. */
 async function makeSchedules() {
@@ -40,10 +34,9 @@ async function makeSchedules() {
 }
 
 run({
-  ...Object.fromEntries([undefined, '1.5'].map((version) => [`a schedule is green only if its work gets done, with qlog ${version ?? 'of today'}`, async () => {
-    const at = await withVersion(version);
+  async 'a schedule is green only if its work gets done'(at) {
     await makeSchedules();
-    const { schedules } = (await at.api('handlers')).answer;
+    const { schedules } = (await at.api('tasks')).answer;
     const verdicts = schedules.map(({ name, verdict }) => `${name}: ${verdict}`);
     assert.deepEqual(verdicts.slice(0, 5).sort(), ['again: retrying', 'broken: dead', 'forgotten: no consumer', 'refused: held', 'stuck: handler held']);
     assert.deepEqual(verdicts.slice(5).sort(), ['good: healthy', 'long: running', 'new: active', 'resting: paused']);
@@ -65,18 +58,5 @@ run({
     await shows(rows(page, 'Leases'), /^handler public.linger\(jsonb\) /);
     await go(page, 'workers');
     await shows(rows(page, 'Workers'), /^handler public.linger\(jsonb\) \S+ slow 1 1 [^/]*$/);
-  }])),
-
-  async 'with qlog 1.4 the page says what it needs, and the other pages work'() {
-    const at = await withVersion('1.4');
-    await sql("SELECT queue_push('jobs', '1')");
-    await sql("SET application_name = ''; SELECT queue_pop('jobs', lease => '1 h')");
-    const page = await open('handlers', {}, { at });
-    await shows(page.locator('main'), /need qlog 1.5 or newer/);
-    await go(page, 'queue', { queue: 'jobs' });
-    await shows(rows(page, 'Leases'), /^unnamed /);
-    await go(page, 'workers');
-    await shows(rows(page, 'Workers'), /^unnamed \S+ jobs 1 1 /);
-    assert.deepEqual(await at.api('handlers?queue=jobs'), { status: 200, answer: null });
   },
 });

@@ -122,10 +122,6 @@ run({
     const page = await open('handlers');
     await shows(rows(page, 'Handlers'), /^failing lately .* Its last attempt has failed.* failing never .* no job. Last error: .* idle fresh .* idle healed /);
     await shows(rows(page, 'Handlers').filter({ has: badges(page, 'red') }), /^failing never [^/]*$/);
-
-    // The released route still has the state of the view.
-    const { handlers } = (await at.api('handlers')).answer;
-    assert.deepEqual(handlers.map((row) => row.state), Array(4).fill('idle'));
   },
 
   async 'a held handler is not also reported as a missing worker'(at) {
@@ -157,8 +153,7 @@ run({
     await shows(panel(page, 'State'), new RegExp(`Run by one of 2 holders.*: ${await holders()}`));
   },
 
-  async "a worker's job names that worker in each group, also with qlog 1.2"() {
-    await sql("DROP EXTENSION qlog; CREATE EXTENSION qlog VERSION '1.2'");
+  async "a worker's job names that worker in each group"() {
     await sql("SELECT queue_create('jobs'); SELECT queue_subscribe('jobs', 'audit')");
     await fill('jobs', 1, 2);
     for (const [name, group, lease] of [['ann', '', '1 h'], ['bob', '', '2 h'], ['cy', 'audit', '3 h']]) {
