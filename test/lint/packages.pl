@@ -67,11 +67,9 @@ sub lines_where
 	return map { "$file:" . ($_ + 1) } grep { $code->($lines[$_]) } 0 .. $#lines;
 }
 
-# The index and the released import paths hand out the class Worker, and do nothing else with it.
-my $hands_out_worker = qr{$roots(__init__|worker|async_worker)\.(py|js)$};
 my @upward;
 
-foreach my $file (grep { !/$hands_out_worker/ } @sources)
+foreach my $file (@sources)
 {
 	my $room = room_of($file =~ s/$roots//r);
 
@@ -108,9 +106,6 @@ my $does_io = qr/^\s*(?:import|from) (?:psycopg|socket|os|threading|asyncio|logg
   | \b(?:await|setTimeout|setInterval|console\.\w+|performance\.now|Date\.now)[ (]/x;
 rule('the rules do no I/O, and read no clock',
 	map { lines_where($_, sub { $_[0] =~ $does_io && $_[0] !~ m{^\s*(#|//|/?\*)} }) } grep { m{${roots}rules/} } @sources);
-
-rule('only legacy/ asks whether a runner is a Worker',
-	map { lines_where($_, sub { $_[0] =~ /is_?worker/i }) } grep { !m{${roots}legacy/} } @sources);
 
 # The formatters leave long comments and strings as they are.
 rule("no line of the packages or of qlog_move is longer than $columns_max columns",

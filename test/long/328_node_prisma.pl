@@ -1,4 +1,4 @@
-# A push of the Node.js package in a transaction of Prisma, and the tests of Worker with the oldest driver. Prisma's tools are large.
+# A push of the Node.js package in a transaction of Prisma, and pushes with the oldest driver. Prisma's tools are large.
 # Needs: pgbouncer
 # Needs from npm: pg@8 pg-oldest@npm:pg@8.8.0 drizzle-orm@0.45.4 kysely@0.28.21 prisma@7.10.1 @prisma/client@7.10.1 @prisma/adapter-pg@7.10.1
 
@@ -24,6 +24,6 @@ datasource db {
 }
 END
 system_or_bail('node', $prisma, 'generate', '--no-hints', '--schema', "$dir/schema.prisma");
-suites_ok(node_test(['oldest_pg.js'], qw(orms.test.js producer.test.js worker.test.js)));
+suites_ok(node_test(['oldest_pg.js'], qw(orms.test.js producer.test.js)));
 
 done_testing();

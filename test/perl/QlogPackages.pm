@@ -12,7 +12,7 @@ use QlogNode;
 use QlogSize;
 use Test::More;
 
-our @EXPORT = qw(current_suites_ok direct_suite_ok node_test pytest suites_ok);
+our @EXPORT = qw(direct_suite_ok node_test pytest suites_ok);
 
 my $packages = "$ENV{TEST_INPUTS}/doc/clients";
 
@@ -74,18 +74,17 @@ sub suite_ok
 }
 
 # A full run runs a program twice, as a role without special rights: behind a pooler with the extension in a schema that is off the search path
-# and needs quotes, and directly against a version. The program's own statements take the schema from QLOG_SCHEMA.
-sub run_twice
+# and needs quotes, and directly. The program's own statements take the schema from QLOG_SCHEMA.
+sub suites_ok
 {
-	my ($version, @command) = @_;
+	my (@command) = @_;
 	my $node = QlogNode->started('main' . ++$servers, conf => ['fsync = off'], extension => 0);
-	my $clause = $version ? "version '$version'" : '';
 	my $table = slurp_file("$ENV{TEST_INPUTS}/test/clients/schema.sql");
 
-	$node->sql('create role tenant; create role app login in role tenant; create database pooled; create database released');
+	$node->sql('create role tenant; create role app login in role tenant; create database pooled; create database direct');
 	$node->safe_psql('pooled', "create schema $schema; grant usage, create on schema $schema to app; create extension qlog schema $schema; $table");
-	$node->safe_psql('released', "grant create on schema public to app; create extension qlog $clause; $table");
-	$node->sql('grant create on database pooled, released to app');
+	$node->safe_psql('direct', "grant create on schema public to app; create extension qlog; $table");
+	$node->sql('grant create on database pooled, direct to app');
 
 	local $ENV{QLOG_ADMIN} = $node->connstr('postgres') . ' user=' . $node->sql('select current_user');
 	local $ENV{PGUSER} = 'app';
@@ -98,13 +97,13 @@ sub run_twice
 	}
 	if (is_full_run() || $usual_run eq 'direct')
 	{
-		local @ENV{qw(PGDATABASE QLOG_SCHEMA PGHOST PGPORT)} = ('released', 'public', $node->host, $node->port);
-		suite_ok($version // 'direct', @command);
+		local @ENV{qw(PGDATABASE QLOG_SCHEMA PGHOST PGPORT)} = ('direct', 'public', $node->host, $node->port);
+		suite_ok('direct', @command);
 	}
 	return $node->stop;
 }
 
-# Runs a program once, directly against today's extension, as test/clients/with_server.sh does.
+# Runs a program once, directly, as test/clients/with_server.sh does.
 sub direct_suite_ok
 {
 	my (@command) = @_;
@@ -118,8 +117,5 @@ sub direct_suite_ok
 	suite_ok('direct', @command);
 	return $node->stop;
 }
-
-sub suites_ok { return run_twice('1.0', @_); }
-sub current_suites_ok { return run_twice(undef, @_); }
 
 1;

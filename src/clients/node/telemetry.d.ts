@@ -5,11 +5,8 @@ export interface TelemetryOptions {
   tracerProvider?: TracerProvider;
   /** The global one by default, which must already be registered. */
   meterProvider?: MeterProvider;
-  /**
-   * The version of qlog whose names and counts are used, by default '1.4'. Choose '1.5' unless you
-   * have dashboards for '1.4'.
-   */
-  conventions?: '1.4' | '1.5';
+  /** The set of names and counts. There is only one. */
+  conventions?: '1.5';
   /** Each run of a job begins a trace, which links to the push. */
   traceEachRun?: boolean;
 }

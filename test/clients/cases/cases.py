@@ -8,11 +8,6 @@ FAIL = ["fail", None]
 
 
 class Guard(Case):
-    def setUp(self):
-        super().setUp()
-        if not self.sql("SELECT 1 FROM pg_settings WHERE name = 'qlog.require_ack'"):
-            self.skipTest("this server has no guard")
-
     def test_stray_commit_writes_nothing(self):
         self.new_queue(retry_limit=1)
         self.push([1], ["sql", "INSERT INTO done VALUES (1); COMMIT"])

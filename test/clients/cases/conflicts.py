@@ -1,4 +1,4 @@
-"""The option server_conflicts. The database needs qlog_jobs, and the database "outdated" has qlog 1.6."""
+"""The option server_conflicts. The database needs qlog_jobs."""
 
 import json
 import os
@@ -85,9 +85,9 @@ class Conflicts(Case):
         self.assertEqual(sorted(self.seen("call")), [1, 2, 3])
 
     def test_refusals_at_the_start(self) -> None:
-        def error_of(value: object, database: str = "postgres") -> str:
+        def error_of(value: object) -> str:
             config = json.dumps({"options": {"server_conflicts": value}, "queues": {self.queue: {}}, "drain": False})
-            environment = {**os.environ, "PGUSER": self.role, "PGDATABASE": database}
+            environment = {**os.environ, "PGUSER": self.role}
             ended = subprocess.run(
                 [*PROGRAM, config], env=environment, capture_output=True, text=True, timeout=PATIENCE, check=False
             )
@@ -96,7 +96,6 @@ class Conflicts(Case):
 
         self.push([1])
         self.assertRegex(error_of("yes"), "(?i)server_?conflicts must be true or false")
-        self.assertRegex(error_of(True, "outdated"), "needs version 1.7 .* ALTER EXTENSION qlog UPDATE")
         self.sql("REVOKE EXECUTE ON FUNCTION queue_fail FROM PUBLIC")
         self.addCleanup(self.sql, "GRANT EXECUTE ON FUNCTION queue_fail TO PUBLIC")
         self.assertIn("permission denied for function queue_fail", error_of(True))

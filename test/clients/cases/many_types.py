@@ -112,17 +112,3 @@ class ManyTypes(TypesCase):
         with self.agent(queues, concurrency=1, fair=True):
             self.until(lambda: len(self.seen("call")) >= 30)
         self.assertGreaterEqual(sum(not queues[queue] for queue in self.seen("call", "queue")[:30]), 12)
-
-
-class OldServer(TypesCase):
-    """The server has the library of release 1.10."""
-
-    def test_limit_of_64_queues_names_the_remedy(self):
-        queues = self.new_types(67)
-        remedy = "the runner has 67 queues, but this server allows 64; install qlog 1.11 or later"
-        self.assertIn(remedy, self.error_of(queues))
-        self.assertIn(remedy, self.error_of(dict.fromkeys(queues, {})))
-        fewer = dict(list(queues.items())[:64])
-        self.push([1], "insert", queue=list(fewer)[-1])
-        with self.agent(fewer):
-            self.until(lambda: self.done() == [1])

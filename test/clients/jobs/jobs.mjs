@@ -143,10 +143,9 @@ const cases = {
 
   async 'a missing or outdated extension is named'() {
     await admin.query(`DROP EXTENSION qlog_jobs; ${CREATE} VERSION '1.3'`);
-    const outdated = /^the extension qlog_jobs is outdated.*ALTER EXTENSION qlog_jobs UPDATE/;
-    await assert.rejects(jobSteps(db, 'q', randomUUID()), { code: '42883', message: outdated, stack: /is outdated/ });
-    await assert.rejects(flowStatus(db, randomUUID()), { message: outdated });
-    await assert.rejects(flowOpen(db, 'q', 1, { onFailure: 'stop' }), { code: '22023', message: outdated });
+    const outdated = /outdated.*ALTER EXTENSION qlog_jobs UPDATE/;
+    await assert.rejects(jobSteps(db, 'q', randomUUID()), outdated);
+    await assert.rejects(flowOpen(db, 'q', 1, { onFailure: 'stop' }), outdated);
     await admin.query('DROP EXTENSION qlog_jobs');
 
     const missing = /^the extension qlog is missing.*run: CREATE EXTENSION qlog_own_schema /;
@@ -195,15 +194,13 @@ const cases = {
       await uses[job.payload](job);
     }
     const count = async (state) => Number(await value(`SELECT sum(${state}) FROM qlog.qlog_stat_queues WHERE queue = 'once'`));
-    const others = Object.keys(uses).filter((name) => name !== 'step');
-    const rounds = [[null, {}, others], ['1.3', {}, others], [null, { stepRetries: 0 }, ['step']], ['1.3', { outcomes: true }, ['step']]];
-    for (const [version, options, payloads] of rounds) {
+    for (const [options, payloads] of [[{}, Object.keys(uses)], [{ stepRetries: 0 }, ['step']]]) {
       const handlers = { once: { handler, ...options } };
-      await admin.query(`DROP EXTENSION qlog_jobs; ${version ? `${CREATE} VERSION '${version}'` : ''}`);
+      await admin.query('DROP EXTENSION qlog_jobs');
       await db.query(`SELECT qlog.queue_create('once', '{"retry_limit": 0}')`);
       await pushBatch(db, 'once', payloads);
       await running(handlers, () => until(async () => await count('delayed + dead') === payloads.length));
-      await admin.query(`DROP EXTENSION IF EXISTS qlog_jobs; ${CREATE}`);
+      await admin.query(CREATE);
       await runner(handlers).drain(LONG);
       assert.deepEqual([await count('dead'), await count('acked'), [...attempts]], [0, payloads.length, [1]]);
       await db.query("SELECT qlog.queue_drop('once')");

@@ -168,10 +168,9 @@ class Jobs(unittest.TestCase):
     def test_a_missing_or_outdated_extension_is_named(self):
         admin.execute("""DROP EXTENSION qlog_jobs; CREATE EXTENSION qlog_jobs VERSION '1.3' SCHEMA "Some jobs" """)
         self.addCleanup(admin.execute, "DROP EXTENSION qlog_jobs")
-        outdated = "^the extension qlog_jobs is outdated.*ALTER EXTENSION qlog_jobs UPDATE"
-        self.assertRaisesRegex(psycopg.errors.UndefinedFunction, outdated, qlog.job_steps, db, "q", uuid.uuid4())
-        self.assertRaisesRegex(psycopg.ProgrammingError, outdated, qlog.flow_status, db, uuid.uuid4())
-        self.assertRaisesRegex(psycopg.errors.InvalidParameterValue, outdated, qlog.flow_open, db, "q", 1, on_failure="stop")
+        outdated = "if it is outdated, ALTER EXTENSION qlog_jobs UPDATE"
+        self.assertRaisesRegex(RuntimeError, outdated, qlog.job_steps, db, "q", uuid.uuid4())
+        self.assertRaisesRegex(RuntimeError, outdated, qlog.flow_open, db, "q", 1, on_failure="stop")
 
         missing = "^the extension qlog is missing.*run: CREATE EXTENSION qlog_own_schema "
         admin.execute("CREATE DATABASE bare TEMPLATE template0")

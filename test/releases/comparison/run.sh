@@ -65,7 +65,7 @@ main() {
   [ -z "${TEST_KEEP:-}" ] || { trap - EXIT && echo "kept: $private"; }
   install_side old "$old_commit"
   install_side new "$new_commit"
-  npm install --silent --no-audit --ignore-scripts --prefix "$private" pg@8
+  npm install --silent --no-audit --ignore-scripts --prefix "$private" pg@8 lossless-json@4.3.3
   cp -r "$here" "$private/comparison"
   chmod -R a+rX "$private"
 

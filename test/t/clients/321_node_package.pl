@@ -1,4 +1,4 @@
-# The Node.js package: producers and the class Worker, through a pooler and against version 1.0.
+# The Node.js package: pushes through a pooler, and in a full run directly.
 # Needs: pgbouncer
 # Needs from npm: pg@8
 
@@ -10,6 +10,6 @@ use Test::More;
 
 # 318_quick_packages runs the main file directly.
 local $QlogPackages::usual_run = 'pooled';
-suites_ok(node_test([], qw(producer.test.js worker.test.js)));
+suites_ok(node_test([], 'producer.test.js'));
 
 done_testing();

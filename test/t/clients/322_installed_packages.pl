@@ -29,6 +29,10 @@ shell("mkdir -p qlog/src/clients; cp -r '$ENV{TEST_INPUTS}/doc/clients/python' '
 shell('cd qlog; git init -q; git add .; git commit -qm source');
 shell('python3 -m pip wheel --no-build-isolation -w dist qlog/src/clients/python; npm pack ./qlog/src/clients/node');
 
+# The package's dependency comes from a file too.
+my $libraries = (run_command([ 'node', '-p', 'require.resolve("pg/package.json")' ]))[0] =~ s{/pg/package\.json$}{}r;
+shell("tar -czf lossless-json.tgz -C '$libraries' lossless-json");
+
 # The system's npm may be too old for a path in a git URL.
 my $npm = (run_command([ 'node', '-p', 'require.resolve("npm/package.json")' ]))[0] =~ s{package\.json$}{bin/npm-cli.js}r;
 my ($page) = page_blocks('doc/reference/node.md', 'sh');
@@ -46,7 +50,7 @@ foreach my $name (@names)
 {
 	my ($install, $types) = $name =~ /^python/
 	  ? ('python3 -m pip install --no-build-isolation --target', 'qlog_pg/py.typed')
-	  : ("node '$npm' install --prefix", 'node_modules/qlog-pg/index.d.ts');
+	  : ("node '$npm' install ./lossless-json.tgz --prefix", 'node_modules/qlog-pg/index.d.ts');
 
 	shell("$install $name $sources{$name}");
 	ok(-e "$dir/$name/$types", "$name is installed with its types");
@@ -62,7 +66,7 @@ foreach my $command (qw(python_wheel/bin/qlog-worker node_tarball/node_modules/.
 	command_like([ "$dir/$command", '--version' ], qr/^qlog-worker \Q$release\E$/, "$command names the release");
 }
 
-my $primary = QlogNode->started('primary', init => { allows_streaming => 1 }, extension => 0);
+my $primary = QlogNode->started('primary', init => { allows_streaming => 1 }, extension => 0, conf => ['max_connections = 50']);
 $primary->sql(q{
 	create extension qlog_own_schema cascade;
 	create table done (queue text, n int);
@@ -75,20 +79,22 @@ my ($host, @ports) = ($primary->host, $standby->port, $primary->port);
 my $conninfo = "host=$host,$host port=$ports[0],$ports[1] dbname=postgres target_session_attrs=read-write";
 my %programs = (
 	python_wheel => qq{
-from qlog_pg import Worker
-worker = Worker("$conninfo", "NAME", lambda db, m: db.execute("SELECT work(%s, %s)", [m.queue, m.payload]), concurrency=2, wait="200 ms")
+from qlog_pg import Runner
+worker = Runner("$conninfo", {"NAME": lambda job: job.db.execute("SELECT work(%s, %s)", [job.queue, job.payload])}, concurrency=2)
 worker.stop_on_signals()
 worker.run()},
 	python_git => qq{
 import asyncio
-from qlog_pg import AsyncWorker
-worker = AsyncWorker("$conninfo", "NAME", lambda db, m: db.execute("SELECT work(%s, %s)", [m.queue, m.payload]), concurrency=2, wait="200 ms")
+from qlog_pg import AsyncRunner
+async def work(job):
+    await (await job.db()).execute("SELECT work(%s, %s)", [job.queue, job.payload])
+worker = AsyncRunner("$conninfo", {"NAME": work}, concurrency=2)
 worker.stop_on_signals()
 asyncio.run(worker.run())},
 	node => qq{
-import { Worker } from 'qlog-pg';
+import { Runner } from 'qlog-pg';
 const servers = [$ports[0], $ports[1]].map((port) => ({ host: '$host', port, database: 'postgres' }));
-const worker = new Worker(servers, 'NAME', (db, m) => db.query('SELECT work(\$1, \$2)', [m.queue, m.payload]), { concurrency: 2, wait: '200 ms' });
+const worker = new Runner(servers, { NAME: (job) => job.db.query('SELECT work(\$1, \$2)', [job.queue, job.payload]) }, { concurrency: 2 });
 worker.stopOnSignals();
 await worker.run();});
 

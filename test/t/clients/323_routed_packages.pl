@@ -24,18 +24,18 @@ local @ENV{qw(PGPORT PGDATABASE PGUSER PYTHONPATH)} = ($node->port, 'router', $n
 # The first attempt fails, and the second stops the worker.
 system_or_bail('timeout', $PostgreSQL::Test::Utils::timeout_default, 'python3', '-c', q{
 import psycopg
-from qlog_pg import Worker, push, push_batch
+from qlog_pg import Runner, push, push_batch
 with psycopg.connect() as db:
-    push(db, "python", 1, headers={"h": 1}, ttl="1 h")
-    push_batch(db, "python", [2], headers=[{"h": 2}], delay="1 h")
-worker = Worker("", "python", lambda db, message: worker.stop() if message.attempt == 2 else 1 / 0)
+    push(db, "python", 1, headers={"h": 1}, ttl="1 h", dedup_id=1, on_duplicate="ignore")
+    push_batch(db, "python", [2], headers=[{"h": 2}], delay="1 h", dedup_ids=[2], on_duplicate="ignore")
+worker = Runner("", {"python": lambda job: worker.stop() if job.attempt == 2 else 1 / 0})
 worker.run()});
 system_or_bail('timeout', $PostgreSQL::Test::Utils::timeout_default, 'node', '-e', q{
-const { Worker, push, pushBatch } = require(`${process.env.TEST_INPUTS}/doc/clients/node`);
+const { Runner, push, pushBatch } = require(`${process.env.TEST_INPUTS}/doc/clients/node`);
 const pool = new (require('pg').Pool)({ allowExitOnIdle: true });
-const worker = new Worker({}, 'node', (db, { attempt }) => (attempt === 2 ? worker.stop() : db.query('SELECT 1/0')));
-push(pool, 'node', 1, { headers: { h: 1 }, ttl: '1 h' })
-  .then(() => pushBatch(pool, 'node', [2], { headers: [{ h: 2 }], delay: '1 h' }))
+const worker = new Runner({}, { node: ({ db, attempt }) => (attempt === 2 ? worker.stop() : db.query('SELECT 1/0')) });
+push(pool, 'node', 1, { headers: { h: 1 }, ttl: '1 h', dedupId: 1, onDuplicate: 'ignore' })
+  .then(() => pushBatch(pool, 'node', [2], { headers: [{ h: 2 }], delay: '1 h', dedupIds: [2], onDuplicate: 'ignore' }))
   .then(() => worker.run());});
 
 is($node->sql("select nacked, acked, delayed from qlog_stat_queues where queue = '$_'"), '1|1|1', "$_ acknowledges only after the handler's success")

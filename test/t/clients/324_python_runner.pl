@@ -1,4 +1,4 @@
-# Runner and AsyncRunner of the Python package, with ORMs and schedules: through a pooler and against version 1.0.
+# Runner and AsyncRunner of the Python package, with ORMs and schedules: through a pooler and directly.
 # Needs: pgbouncer python3-pytest python3-psycopg python3-psycopg2 python3-sqlalchemy python3-greenlet python3-asyncpg python3-django tzdata
 
 use strict;

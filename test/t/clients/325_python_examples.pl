@@ -59,15 +59,6 @@ result = unittest.TestSuite([Billing('test_bill')]).run(unittest.TestResult())
 assert result.wasSuccessful(), result.errors + result.failures});
 is(paid(), 60, 'both ORMs have written');
 
-# 143_python puts the runners through the same trials.
-$node->sql('delete from payment');
-$node->sql("select setval('calls', 1, false)");
-worker_ok([ 'python3', save_worker({ code => q{
-from qlog_pg import Worker
-runner = Worker("", ["urgent", "payments"], lambda db, message: db.execute("INSERT INTO payment VALUES (%(id)s, %(amount)s)", message.payload))
-runner.stop_on_signals()
-runner.run()} }, 'worker.py') ]);
-
 # A router's ack cannot be rolled back. The first attempt fails only at its COMMIT.
 SKIP:
 {

@@ -1,4 +1,4 @@
-# The Runner of the Node.js package: through a pooler, and with the oldest driver against version 1.0.
+# The Runner of the Node.js package: through a pooler, and with the oldest driver directly.
 # Needs: pgbouncer
 # Needs from npm: pg@8 pg-oldest@npm:pg@8.8.0
 

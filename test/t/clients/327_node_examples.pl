@@ -94,18 +94,18 @@ subtest 'ORMs' => sub {
 
 subtest 'another encoding and DateStyle' => sub {
 	my $sql = database('latin', q{create extension qlog; alter database latin set DateStyle = 'German'; alter database latin set TimeZone = 'Asia/Kolkata';
-		select queue_create(q, '{"retry_limit": 0}'), queue_push(q, to_json(now())) from unnest('{runner,worker}'::text[]) as q;
+		select queue_create(q, '{"retry_limit": 0}'), queue_push(q, to_json(now())) from unnest('{runner,binary}'::text[]) as q;
 		alter database latin set client_encoding = latin1});
 	is(output_of(q{
-		import { Runner, Worker } from 'qlog-pg';
+		import { Runner } from 'qlog-pg';
 		const fail = (worker, { payload, pushed_at }) => {
 			console.log(Math.abs(pushed_at - Date.parse(payload)) < 1800e3);
 			worker.stop();
 			throw new Error('5 \u20ac');
 		};
 		const runner = new Runner({}, { runner: (job) => fail(runner, job) });
-		const worker = new Worker({ binary: true }, 'worker', (_, message) => fail(worker, message));
-		await Promise.all([runner.run(), worker.run()])}), "true\ntrue\n", 'both workers read the time of the push');
+		const binary = new Runner({ binary: true }, { binary: (job) => fail(binary, job) });
+		await Promise.all([runner.run(), binary.run()])}), "true\ntrue\n", 'both runners read the time of the push');
 	$node->wait_until(sub { $sql->('select count(*) from qlog_dead_letters') == 2 }, 'the dead letters');
 	is($sql->("select count(*) from qlog_dead_letters where reason like '5 ' || chr(8364) || '%'"), 2, 'and their reasons arrive whole');
 };

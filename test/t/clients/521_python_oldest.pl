@@ -7,6 +7,6 @@ use warnings;
 use QlogPackages;
 use Test::More;
 
-current_suites_ok(pytest('python3', qw(test_guard.py test_command.py)));
+suites_ok(pytest('python3', qw(test_guard.py test_command.py)));
 
 done_testing();

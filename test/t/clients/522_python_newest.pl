@@ -11,6 +11,6 @@ use Test::More;
 plan skip_all => 'micromamba is not installed' unless $ENV{TEST_CONDA};
 
 local $ENV{QLOG_DRIVER} = 'psycopg';
-current_suites_ok(pytest("$ENV{TEST_CONDA}/bin/python", qw(test_guard.py test_orms.py test_roles.py test_frozen_time.py)));
+suites_ok(pytest("$ENV{TEST_CONDA}/bin/python", qw(test_guard.py test_orms.py test_roles.py test_frozen_time.py)));
 
 done_testing();

@@ -1,6 +1,6 @@
-# The Runner of the Node.js package in an application's process and its tests: through a pooler, and with the oldest driver against version 1.0.
+# The Runner of the Node.js package in an application's process and its tests: through a pooler, and with the oldest driver directly.
 # Needs: pgbouncer
-# Needs from npm: pg@8 pg-oldest@npm:pg@8.8.0 lossless-json@4.3.3
+# Needs from npm: pg@8 pg-oldest@npm:pg@8.8.0
 
 use strict;
 use warnings;

@@ -7,6 +7,6 @@ use warnings;
 use QlogPackages;
 use Test::More;
 
-current_suites_ok(pytest('python3', qw(test_roles.py test_frozen_time.py)));
+suites_ok(pytest('python3', qw(test_roles.py test_frozen_time.py)));
 
 done_testing();

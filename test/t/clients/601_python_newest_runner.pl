@@ -12,6 +12,6 @@ use Test::More;
 plan skip_all => 'micromamba is not installed' unless $ENV{TEST_CONDA};
 
 local $ENV{QLOG_DRIVER} = 'psycopg';
-current_suites_ok(pytest("$ENV{TEST_CONDA}/bin/python", qw(test_producer.py test_payloads.py test_worker.py test_runner.py test_schedules.py test_command.py)));
+suites_ok(pytest("$ENV{TEST_CONDA}/bin/python", qw(test_producer.py test_payloads.py test_runner.py test_schedules.py test_command.py)));
 
 done_testing();

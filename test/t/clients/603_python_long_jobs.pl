@@ -8,6 +8,6 @@ use QlogPackages;
 use Test::More;
 
 local $QlogPackages::schema = q{"My %s :qlog."};
-current_suites_ok(pytest('python3', qw(test_autocommit.py test_interruptions.py test_steps.py)));
+suites_ok(pytest('python3', qw(test_autocommit.py test_interruptions.py test_steps.py)));
 
 done_testing();

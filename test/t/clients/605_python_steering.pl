@@ -8,6 +8,6 @@ use QlogPackages;
 use Test::More;
 
 local $QlogPackages::schema = q{"My %s :qlog."};
-current_suites_ok(pytest('python3', qw(test_deaths.py test_steering.py)));
+suites_ok(pytest('python3', qw(test_deaths.py test_steering.py)));
 
 done_testing();

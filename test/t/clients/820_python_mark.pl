@@ -9,7 +9,7 @@ use Test::More;
 
 local $QlogPackages::schema = q{"My %s :qlog."};
 local $QlogPackages::usual_run = 'pooled';
-current_suites_ok(pytest('python3', 'test_mark.py'));
+suites_ok(pytest('python3', 'test_mark.py'));
 
 # These need a session of their own.
 direct_suite_ok(pytest('python3', 'test_mark.py'), '-k', 'TestDb and (reset or between_steps or stray or leaks)');

@@ -9,6 +9,6 @@ use Test::More;
 
 local $QlogPackages::schema = q{"My %s :qlog."};
 local $QlogPackages::usual_run = 'pooled';
-current_suites_ok(pytest('python3', 'test_tries.py'));
+suites_ok(pytest('python3', 'test_tries.py'));
 
 done_testing();

@@ -11,6 +11,6 @@ direct_suite_ok(pytest('python3', 'test_neighbours.py'));
 
 local $QlogPackages::schema = q{"My %s :qlog."};
 local $QlogPackages::usual_run = 'pooled';
-current_suites_ok(pytest('python3', 'test_past_orm.py'));
+suites_ok(pytest('python3', 'test_past_orm.py'));
 
 done_testing();

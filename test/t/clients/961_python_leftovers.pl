@@ -8,6 +8,6 @@ use QlogPackages;
 use Test::More;
 
 local $QlogPackages::schema = q{"My %s :qlog."};
-current_suites_ok(pytest('python3', 'test_leftovers.py'));
+suites_ok(pytest('python3', 'test_leftovers.py'));
 
 done_testing();

@@ -17,6 +17,6 @@ direct_suite_ok(pytest("$ENV{TEST_CONDA}/bin/python", 'test_leftovers.py'));
 # Only psycopg 3 has pipelines.
 local $QlogPackages::schema = q{"My %s :qlog."};
 local $QlogPackages::usual_run = 'pooled';
-current_suites_ok(pytest("$ENV{TEST_CONDA}/bin/python", 'test_past_orm.py'));
+suites_ok(pytest("$ENV{TEST_CONDA}/bin/python", 'test_past_orm.py'));
 
 done_testing();

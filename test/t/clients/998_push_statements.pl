@@ -1,4 +1,4 @@
-# A push from either package needs EXECUTE on the same form of queue_push as in 1.6, and explains an extension that has vanished.
+# A push from either package needs EXECUTE on one form of queue_push, and with on_duplicate on its longer forms, and explains an extension that has vanished.
 # Needs: python3-psycopg
 # Needs from npm: pg@8
 
@@ -7,7 +7,6 @@ use warnings;
 
 use PostgreSQL::Test::Utils;
 use QlogNode;
-use QlogHistory;
 use Test::More;
 
 my $packages = "$ENV{TEST_INPUTS}/doc/clients";
@@ -54,9 +53,9 @@ my $only_those = qq{revoke execute on all functions in schema public from public
 # Returns the lines of a program on a new installation.
 sub lines
 {
-	my ($program, $version, $before, $between) = @_;
+	my ($program, $before, $between) = @_;
 
-	$node->sql("set client_min_messages = error; drop extension if exists qlog; create extension qlog version '$version';
+	$node->sql("set client_min_messages = error; drop extension if exists qlog; create extension qlog;
 		select queue_create('q'), queue_grant('q', 'app', 'push'); $before");
 	my ($out, $err) = run_command([ @$program, $between ]);
 	die $err if $err;
@@ -68,16 +67,13 @@ foreach my $name (sort keys %programs)
 	my $program = $programs{$name};
 	my $denied = 'permission denied for function queue_push';
 
-	foreach my $version ('1.4', '1.6', QlogHistory::current_version())
-	{
-		is_deeply([ lines($program, $version, $only_those, "revoke execute on function $form from app") ],
-			[ ('UUID') x 3, $denied ], "$name, $version: the grants for the package of 1.6 are enough");
-	}
-	is_deeply([ lines($program, QlogHistory::current_version(), "revoke execute on function $form from public", "grant execute on function $form to app") ],
+	is_deeply([ lines($program, $only_those, "revoke execute on function $form from app") ],
+		[ ('UUID') x 3, $denied ], "$name: the grants on those forms are enough");
+	is_deeply([ lines($program, "revoke execute on function $form from public", "grant execute on function $form to app") ],
 		[ ($denied) x 3, 'UUID' ], "$name: a REVOKE on that form stops every push");
-	like((lines($program, QlogHistory::current_version(), '', q{select queue_drop('q'); drop extension qlog}))[3],
+	like((lines($program, '', q{select queue_drop('q'); drop extension qlog}))[3],
 		qr/^the extension qlog is outdated, or was just dropped/, "$name: the error names a dropped extension");
-	like((lines($program, QlogHistory::current_version(), q{alter role app set qlog.auto_create = off}, q{select queue_drop('q')}))[3],
+	like((lines($program, q{alter role app set qlog.auto_create = off}, q{select queue_drop('q')}))[3],
 		qr/^queue "q" does not exist/, "$name: but not if only the queue is missing");
 }
 $node->stop;

@@ -96,6 +96,14 @@ page_database($node, 'shop');
 connect_as_app();
 $db->value(q{create table notes (name text collate "C"); create table held (); create sequence conflicts;
 	select queue_create('active_job.default', '{"lease": "1 h"}')});
+
+# The worker reads only the version's number. 1.9 would follow 1.11 as a text.
+my $version = $db->value("select extversion from pg_extension where extname = 'qlog'");
+$node->safe_psql('shop', "update pg_extension set extversion = '1.9' where extname = 'qlog'");
+ok(!start()->finish, 'the worker refuses an outdated extension');
+like($app->output, qr/needs at least qlog 1\.11, but the database has qlog 1\.9; .* ALTER EXTENSION qlog UPDATE/, 'and names the command');
+$node->safe_psql('shop', "update pg_extension set extversion = '$version' where extname = 'qlog'");
+
 start(STOP_TIMEOUT => 1, PGCONNECT_TIMEOUT => 170);
 
 case 'a job commits with its transaction, and runs outside one' => sub {
@@ -153,10 +161,10 @@ case 'renewals while jobs have all connections of the pool, and a deleted job' =
 };
 
 case 'a dropped queue, and more queues than a pop takes' => sub {
-	$db->value(q{select queue_drop('active_job.later'), count(queue_create('active_job.many' || n)) from generate_series(1, 70) n});
-	job('a', '', "many$_") foreach 1, 70;
+	$db->value(q{select queue_drop('active_job.later'), count(queue_create('active_job.many' || n)) from generate_series(1, 1010) n});
+	job('a', '', "many$_") foreach 1, 1010;
 	ends_with('a a', '');
-	$db->value(q{select count(queue_drop('active_job.many' || n)) from generate_series(1, 70) n});
+	$db->value(q{select count(queue_drop('active_job.many' || n)) from generate_series(1, 1010) n});
 };
 
 case 'a restart of the server, and a crash' => sub {

@@ -11,6 +11,6 @@ local $ENV{PYTHONPATH} = "$ENV{TEST_INPUTS}/doc/clients/python";
 local $QlogPackages::usual_run = 'pooled';
 
 # Each part has its own server and time limit.
-current_suites_ok(pytest('python3'), "$ENV{TEST_INPUTS}/test/clients/celery_broker", '-k', $_) foreach 'not test_outages', 'test_outages';
+suites_ok(pytest('python3'), "$ENV{TEST_INPUTS}/test/clients/celery_broker", '-k', $_) foreach 'not test_outages', 'test_outages';
 
 done_testing();

@@ -9,10 +9,10 @@ use QlogPackages;
 use QlogSize;
 use Test::More;
 
-current_suites_ok(node_test([], 'drivers.test.js'));
+suites_ok(node_test([], 'drivers.test.js'));
 
 # Behind the pooler, the name of qlog's schema has a dollar sign, which Sequelize could take for a parameter. A full run has had that.
 local $QlogPackages::usual_run = 'pooled';
-current_suites_ok(node_test([], 'drivers.test.js')) unless is_full_run();
+suites_ok(node_test([], 'drivers.test.js')) unless is_full_run();
 
 done_testing();

@@ -9,9 +9,9 @@ use QlogPackages;
 use Test::More;
 
 # The direct run has the oldest driver. The other file starts a pooler of its own.
-current_suites_ok(node_test(['oldest_pg.js'], qw(shared_producer.test.js producer_timeout.test.js)));
+suites_ok(node_test(['oldest_pg.js'], qw(shared_producer.test.js producer_timeout.test.js)));
 local $QlogPackages::usual_run = 'pooled';
-current_suites_ok(node_test(['oldest_pg.js'], qw(producer_twin.test.js)));
+suites_ok(node_test(['oldest_pg.js'], qw(producer_twin.test.js)));
 
 direct_suite_ok(node_test([], 'busy_pooler.test.js'));
 

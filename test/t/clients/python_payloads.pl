@@ -1,4 +1,4 @@
-# The Python package: awkward batches with each library, against version 1.0, and in a full run through a pooler.
+# The Python package: awkward batches with each library, directly, and in a full run through a pooler.
 # Needs: pgbouncer python3-pytest python3-psycopg python3-psycopg2 python3-sqlalchemy python3-greenlet python3-asyncpg python3-django
 
 use strict;

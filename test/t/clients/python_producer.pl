@@ -7,8 +7,8 @@ use warnings;
 use QlogPackages;
 use Test::More;
 
-current_suites_ok(pytest('python3', qw(test_shared_producer.py test_producer_timeout.py)));
+suites_ok(pytest('python3', qw(test_shared_producer.py test_producer_timeout.py)));
 local $QlogPackages::usual_run = 'pooled';
-current_suites_ok(pytest('python3', 'test_producer_twin.py'));
+suites_ok(pytest('python3', 'test_producer_twin.py'));
 
 done_testing();

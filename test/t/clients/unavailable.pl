@@ -12,8 +12,7 @@ use Test::More;
 
 my $node = QlogNode->started('main', conf => [ 'fsync = off', 'max_connections = 50' ]);
 
-$node->sql('create extension qlog_jobs; create database outdated');
-$node->safe_psql('outdated', "create extension qlog version '1.10'");
+$node->sql('create extension qlog_jobs');
 
 local @ENV{qw(PGHOST PGPORT PGDATABASE)} = ($node->host, $node->port, 'postgres');
 local $ENV{PYTHONPATH} = "$ENV{TEST_INPUTS}/doc/clients/python:$ENV{TEST_INPUTS}/test/clients/cases";

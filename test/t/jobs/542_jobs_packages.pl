@@ -1,6 +1,6 @@
 # Outcomes, status and flows in both packages, for an ordinary role, with the two extensions in different schemas off the search path.
 # Needs: python3-psycopg python3-psycopg2
-# Needs from npm: pg@8 lossless-json@4.3.3
+# Needs from npm: pg@8
 
 use strict;
 use warnings;

@@ -20,4 +20,4 @@ trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors: [printer] }))
 new PgInstrumentation().enable();
 
 const { instrument } = await import('qlog-pg/telemetry');
-instrument({ conventions: '1.5' });
+instrument();

@@ -78,7 +78,7 @@ const flowOpen = async (db, queue, payload, options = {}) => {
     toInterval('keep', keep),
   ];
 
-  // Version 1.3 of the extension has no flow_set(), so that is called only if it is needed.
+  // Most flows need no call of flow_set().
   const hasExtras = deadline != null || headers != null;
   if (hasExtras) values.push(...extras(deadline, headers));
   const sql = `SELECT ${hasExtras ? OPEN_AND_SET : OPEN}::text AS id`;

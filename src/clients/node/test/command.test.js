@@ -9,7 +9,7 @@ const { createServer } = require('node:net');
 const { tmpdir } = require('node:os');
 const { promisify } = require('node:util');
 const { push } = require('..');
-const { PACKAGE, db, released, until, stat } = require('./support/database');
+const { PACKAGE, db, until, stat } = require('./support/database');
 const { gate, runTests } = require('./support/running');
 
 async function freePort() {
@@ -23,7 +23,6 @@ async function freePort() {
 runTests(
   {
     async 'the command'(queue) {
-      if (released) return 'skipped';
       const file = `${mkdtempSync(`${tmpdir()}/app`)}/app.cjs`;
       const command = (...args) =>
         promisify(execFile)(process.execPath, [
@@ -83,9 +82,8 @@ runTests(
     },
 
     async 'one signal stops all workers of a process'(queue) {
-      const program = `const { Runner, Worker } = require(process.argv[1]);
-      const workers = [new Runner({}, { '${queue}'() {} }), new Runner({}, { '${queue}'() {} }),
-        new Worker({}, '${queue}', () => {})];
+      const program = `const { Runner } = require(process.argv[1]);
+      const workers = [new Runner({}, { '${queue}'() {} }), new Runner({}, { '${queue}'() {} })];
       for (const worker of workers) worker.stopOnSignals();
       Promise.all(workers.map((worker) => worker.run())).then(() => console.log('stopped'));`;
       const end = gate();
@@ -94,7 +92,7 @@ runTests(
         [...process.execArgv, '-e', program, PACKAGE],
         (...results) => end.open(results),
       );
-      await until(async () => (await stat(queue, 'waiting')) === '3').finally(() => child.kill());
+      await until(async () => (await stat(queue, 'waiting')) === '2').finally(() => child.kill());
       assert.deepEqual((await end).slice(0, 2), [null, 'stopped\n']);
     },
   },

@@ -4,7 +4,6 @@
 const assert = require('node:assert/strict');
 const { once } = require('node:events');
 const { setTimeout: sleep } = require('node:timers/promises');
-const { Client } = require('pg');
 const { Connection } = require('../lib/db/connection');
 const { qlog, db, newQueue, sql, stat, until } = require('./support/database');
 const { asAdmin, needJobs } = require('./support/pooler');
@@ -255,35 +254,6 @@ const tests = {
     assert.throws(
       () => new Runner({}, { q: { handler: nothing, batch: 2, resetAttempts: true } }),
       /has no steps/,
-    );
-  },
-
-  async 'older extensions'() {
-    const config = { database: 'older' };
-    await asAdmin('CREATE DATABASE older OWNER app');
-    await asAdmin(
-      "CREATE EXTENSION qlog VERSION '1.5'; CREATE EXTENSION qlog_jobs VERSION '1.5'",
-      'older',
-    );
-    const handlers = {
-      resets: { handler: ({ step }) => step('a', nothing), resetAttempts: true },
-      waits: ({ waitFor }) => waitFor('a', { waitName: 'b' }),
-    };
-    const older = new Client(config);
-    await older.connect();
-    for (const [queue, handler] of Object.entries(handlers)) {
-      const errors = [];
-      await push(older, queue, 1);
-      await running({ [queue]: handler }, { config, log: (_, error) => errors.push(error) }, () =>
-        until(() => errors.join().includes('need version 1.6 of the extension qlog_jobs')),
-      );
-    }
-    const { rows } = await older.query('SELECT sum(nacked) FROM qlog_stat_queues');
-    await older.end();
-    assert.deepEqual(rows, [{ sum: '0' }]);
-    await assert.rejects(
-      new Runner(config, handlers, mourning(true).options).run(),
-      /allDeaths needs version 1.6/,
     );
   },
 };

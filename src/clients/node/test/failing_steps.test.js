@@ -6,7 +6,7 @@ const { once } = require('node:events');
 const { Client } = require('pg');
 const { qlog, db, sql, until, newQueue, stat } = require('./support/database');
 const { ORMS } = require('./support/orms');
-const { asAdmin, needJobs, withPooler } = require('./support/pooler');
+const { needJobs, withPooler } = require('./support/pooler');
 const support = require('./support/running');
 
 const { Reject, Runner, Snooze, StepFailed, jobHistory, jobSend, jobStatus, jobSteps, push } = qlog;
@@ -317,44 +317,6 @@ const tests = {
       await emptied(queue, other);
     });
     assert.equal(await stat(queue, 'acked'), '1');
-  },
-
-  async 'the new options wait for the update of the extension, at no attempt'(database) {
-    const { PGUSER } = process.env;
-    await asAdmin(`CREATE DATABASE "${database}" OWNER ${PGUSER}`);
-    await asAdmin("CREATE EXTENSION qlog; CREATE EXTENSION qlog_jobs VERSION '1.4'", database);
-    const client = new Client({ database });
-    await client.connect();
-    const ran = [];
-    const work = (job) => () => ran.push(`${job.queue} ${job.attempt}`);
-    const handlers = {
-      any: (job) => job.waitForAny(['a'], { timeout: '0 s' }).then(work(job)),
-      handler: { handler: (job) => job.step('a', work(job)), stepRetries: 0 },
-      kept: { handler: (job) => job.step('a', work(job)), outcomes: true, keepSteps: true },
-      old: (job) => job.step('a', work(job)),
-      step: (job) => job.step('a', work(job), { retries: 0 }).catch(ignore),
-    };
-    const refused = new Set();
-    const log = (_text, error, _level, { queue }) => {
-      if (/need version 1.5.*ALTER EXTENSION qlog_jobs UPDATE/.test(error)) refused.add(queue);
-    };
-    try {
-      for (const queue of Object.keys(handlers)) await push(client, queue, 1);
-      await running(handlers, { config: { database }, log }, async () => {
-        await until(() => refused.size === 4 && ran.length > 0);
-        assert.deepEqual(ran, ['old 1']);
-
-        // The update would fail a step that is just being stored, and its function would run again.
-        await client.query('SELECT queue_pause(queue) FROM qlog_queues');
-        await until(async () => (await client.query('TABLE qlog_leases')).rowCount === 0);
-        await asAdmin('ALTER EXTENSION qlog_jobs UPDATE', database);
-        await client.query('SELECT queue_resume(queue) FROM qlog_queues');
-        await until(() => ran.length === 5);
-      });
-    } finally {
-      await client.end();
-    }
-    assert.deepEqual(ran.sort(), ['any 1', 'handler 1', 'kept 1', 'old 1', 'step 1']);
   },
 
   async 'runJob and drain try at once, feed waitForAny, and replay on request'() {

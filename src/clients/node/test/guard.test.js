@@ -3,10 +3,10 @@
 
 const assert = require('node:assert/strict');
 const { Pool } = require('pg');
-const { Reject, Runner, Snooze, Worker, flowOpen, jobStatus, push, pushBatch } = require('..');
+const { Reject, Runner, Snooze, flowOpen, jobStatus, push, pushBatch } = require('..');
 const { db, sql, until, newQueue, stat } = require('./support/database');
 const { asAdmin, askAllSessions, withPooler } = require('./support/pooler');
-const { emptied, gate, runTests, running, write, written } = require('./support/running');
+const { gate, runTests, running, write, written } = require('./support/running');
 
 const user = 'guarded';
 let prepared;
@@ -88,13 +88,6 @@ runTests(
       const runner = new Runner(config, { [queue]: (job) => write(job) });
       await runner.runJob(pool, queue, 1).finally(() => pool.end());
       assert.deepEqual(await written(queue), [1]);
-    }),
-
-    'a Worker commits': directAndPooled(async (config, queue) => {
-      await push(db, queue, 1);
-      const worker = new Worker(config, queue, (client, job) => write({ ...job, db: client }));
-      await Promise.all([worker.run(), emptied(queue).finally(() => worker.stop())]);
-      assert.deepEqual([await written(queue), await stat(queue, 'acked')], [[1], '1']);
     }),
   },
   1,

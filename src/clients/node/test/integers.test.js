@@ -2,23 +2,11 @@
 'use strict';
 
 const assert = require('node:assert/strict');
-const { Runner, Worker, assertPushed, push, pushBatch } = require('..');
-const { db, released, sql, until, newQueue, stat } = require('./support/database');
-const { emptied, reasons, workOff, runTests, write, written } = require('./support/running');
+const { Runner, assertPushed, push, pushBatch } = require('..');
+const { db, sql, until, newQueue, stat } = require('./support/database');
+const { reasons, workOff, runTests, write, written } = require('./support/running');
 
 const LARGE = 2n ** 53n + 1n;
-
-async function workOffWithWorker(queue, handler, config = {}, options = {}) {
-  const worker = new Worker(
-    config,
-    queue,
-    (_, message) => {
-      handler(message);
-    },
-    { wait: '20 ms', ...options },
-  );
-  await Promise.all([worker.run(), emptied(queue).finally(() => worker.stop())]);
-}
 
 runTests(
   {
@@ -42,11 +30,7 @@ runTests(
         batch: 9,
         handler: ({ jobs }) => (jobs.length > 1 ? assert.fail() : note(jobs[0])),
       };
-      for (const work of [
-        () => workOff(queue, note),
-        () => workOff(queue, halved),
-        () => workOffWithWorker(queue, note),
-      ]) {
+      for (const work of [() => workOff(queue, note), () => workOff(queue, halved)]) {
         seen = [];
         await pushBatch(db, queue, payloads, {
           partitions: [1, 1, 1],
@@ -57,16 +41,13 @@ runTests(
           queue,
           `{"a": 1, "a":\n ${LARGE} , "__proto__": 2}`,
         );
-        if (!released) await assertPushed(db, queue, { payload: LARGE, count: 1 });
+        await assertPushed(db, queue, { payload: LARGE, count: 1 });
         await work();
         assert.deepEqual(seen, [
           ...payloads.map((payload) => [payload, { h: LARGE }]),
           [{ a: LARGE, ['__proto__']: 2 }, null],
         ]);
       }
-      await push(db, queue, [LARGE]);
-      await workOffWithWorker(queue, note, { types: { getTypeParser: () => String } });
-      assert.equal(seen.at(-1)[0], `[${LARGE}]`, 'the parser of an application stays');
     },
 
     async 'an option gives Numbers'(queue) {
@@ -81,14 +62,13 @@ runTests(
       for (const work of [
         () => workOff(queue, note, options),
         () => workOff(queue, halved, options),
-        () => workOffWithWorker(queue, note, {}, options),
       ]) {
         await pushBatch(db, queue, [payload, payload], { headers: [payload, payload] });
-        if (!released) await assertPushed(db, queue, { payload, count: 2 });
+        await assertPushed(db, queue, { payload, count: 2 });
         await work();
       }
       await new Runner({}, { note }, options).runJob(db, 'note', payload, { headers: payload });
-      assert.deepEqual(seen, Array(7).fill([payload, payload]));
+      assert.deepEqual(seen, Array(5).fill([payload, payload]));
       assert.throws(
         () => new Runner({}, { note }, { largeIntegers: Number }),
         /'bigint' or 'number'/,
@@ -107,12 +87,7 @@ runTests(
       await push(db, queue, { id: LARGE });
       await workOff(queue, handler);
       await new Runner({}, { handler }).runJob(db, 'handler', { id: LARGE });
-      await push(db, queue, { id: LARGE });
-      const worker = new Worker({}, queue, (client, message) =>
-        handler({ ...message, db: client }),
-      );
-      await Promise.all([worker.run(), emptied(queue).finally(() => worker.stop())]);
-      assert.deepEqual(seen, Array(12).fill(`{"id": ${LARGE}}`));
+      assert.deepEqual(seen, Array(8).fill(`{"id": ${LARGE}}`));
     },
 
     async 'a job that dies of a BigInt names the option'() {
@@ -122,7 +97,6 @@ runTests(
         [LARGE, (queue) => workOff(queue, divide), true],
         [[LARGE], (queue) => workOff(queue, (job) => JSON.stringify(job.payload)), true],
         [LARGE, (queue) => workOff(queue, { payload: refuse, handler() {} }), true],
-        [LARGE, (queue) => workOffWithWorker(queue, divide, {}, { log() {} }), true],
         [LARGE, (queue) => workOff(queue, (job) => job.db.query("SELECT 'a'::bigint")), false],
         [1, (queue) => workOff(queue, (job) => job.payload / 2n), false],
       ]) {
@@ -135,7 +109,7 @@ runTests(
       }
     },
 
-    async 'a payload that cannot be read exactly fails alone'(queue) {
+    async 'a payload that cannot be read exactly does not fail an ordinary one'(queue) {
       await sql(
         'SELECT qlog.queue_push($1::text, $2::text)',
         queue,

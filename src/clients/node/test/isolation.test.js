@@ -4,7 +4,7 @@
 const assert = require('node:assert/strict');
 const { execFileSync } = require('node:child_process');
 const { Client } = require('pg');
-const { Worker, pushBatch } = require('..');
+const { pushBatch } = require('..');
 const { db, sql, until, newQueue, stat } = require('./support/database');
 const { needJobs, withPooler } = require('./support/pooler');
 const support = require('./support/running');
@@ -143,24 +143,6 @@ runTests(
       });
       assert.equal(await stat(queue, 'acked, dead'), '1 4');
       await until(async () => (await locks()).length === 0);
-    },
-
-    async 'nor does a job of the class Worker'() {
-      for (const atomic of [true, false]) {
-        const queue = await newQueue(ONE_ATTEMPT);
-        const handler = (client, { payload }) => client.query(payload);
-        const worker = new Worker({}, queue, handler, { atomic, log() {} });
-        const end = worker.run();
-        try {
-          await runOne(queue, 'SELECT pg_advisory_lock(1)');
-          await runOne(queue, `${TAKES_LOCKS}; SELECT 1 / 0`);
-          assert.deepEqual([await locks(), await stat(queue, 'acked, dead')], [[1], '1 1']);
-        } finally {
-          worker.stop();
-          await end;
-        }
-        await until(async () => (await locks()).length === 0);
-      }
     },
 
     'nor a job behind a pooler': () =>

@@ -1,4 +1,4 @@
-// The mark of a job's transaction, the fallback without it, and two jobs that share a write.
+// The mark of a job's transaction, and two jobs that share a write.
 'use strict';
 
 const assert = require('node:assert/strict');
@@ -19,13 +19,7 @@ const STATE = `SELECT concat_ws(' ', current_user, current_setting('work_mem'),
 const CLEAN = `${process.env.PGUSER} 4MB`;
 const ask = async (job, text) => Object.values((await job.db.query(text)).rows[0])[0];
 
-// On this search path, the server seems to have a library before 1.5.
-const OLD_PATH = 'before_1_5,pg_catalog,public,app';
 const FUNCTIONS = `
-  CREATE SCHEMA IF NOT EXISTS before_1_5;
-  GRANT USAGE ON SCHEMA before_1_5 TO PUBLIC;
-  CREATE OR REPLACE FUNCTION before_1_5.current_setting(text, boolean) RETURNS text
-    RETURN pg_catalog.current_setting(nullif($1, 'qlog.job_transaction'), $2);
   CREATE OR REPLACE FUNCTION public.sets_unseen() RETURNS void LANGUAGE plpgsql AS $$ BEGIN
     EXECUTE 'SET app.tenant = 7'; EXECUTE 'SET work_mem = 999'; EXECUTE 'SET ROLE tenant'; END $$;
   CREATE OR REPLACE FUNCTION public.deallocates() RETURNS void LANGUAGE plpgsql AS $$ BEGIN
@@ -184,18 +178,6 @@ runTests(
       assert.deepEqual(await withPooler({}, leaksNothing), []);
     },
 
-    async 'nor does it without the mark, which is logged once'() {
-      const direct = await leaksNothing({ options: `-c search_path=${OLD_PATH}` });
-      const pooled = await withPooler(
-        { connectQuery: `SET search_path = ${OLD_PATH}` },
-        leaksNothing,
-      );
-      for (const logged of [direct, pooled]) {
-        assert.equal(logged.length, 1);
-        assert.match(logged[0], /lacks the setting qlog.job_transaction/);
-      }
-    },
-
     async 'without a transaction, a session is reset only after what may have changed it'() {
       await needFunctions();
       const setsMemory = "set_config('work_mem', '999', false)";
@@ -231,20 +213,6 @@ runTests(
         seen,
         counts.map((count) => `${CLEAN} 0 ${count}`.trim()),
       );
-    },
-
-    async 'without the mark, a handler may acknowledge, but not commit'() {
-      await needFunctions();
-      const queue = await newQueue(ONE_ATTEMPT);
-      await pushBatch(db, queue, [1, 2]);
-      const handler = async (job) => {
-        await write(job);
-        const ack = `SELECT queue_ack(${job.lease_id}, '{${job.message_id}}')`;
-        await job.db.query(job.payload === 1 ? ack : 'SELECT; COMMIT');
-      };
-      await workOff(queue, handler, { config: { options: `-c search_path=${OLD_PATH}` } });
-      assert.deepEqual([await written(queue), await stat(queue, 'acked, dead')], [[1], '1 1']);
-      assert.match((await reasons(queue))[0], /must not end/);
     },
 
     async 'separate acks are prepared, but not behind a pooler'() {

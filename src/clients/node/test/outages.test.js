@@ -4,11 +4,10 @@
 const assert = require('node:assert/strict');
 const { once } = require('node:events');
 const net = require('node:net');
-const { setTimeout: sleep } = require('node:timers/promises');
 const {
-  qlog: { Worker, push },
+  qlog: { Runner, push },
   db,
-  released,
+  direct,
   sql,
   until,
   newQueue,
@@ -63,37 +62,23 @@ const shortLeases = () => newQueue({ lease: '3 s', retry_limit: -1, retry_delay:
 runTests(
   {
     'a worker leaves a silent host': () =>
-      Promise.all(
-        [true, false].map((isRunner) =>
-          relayed(async (relay, cut) => {
-            const queue = await shortLeases();
-            const action = async () => {
-              await push(db, queue, 1);
-              await emptied(queue);
-              cut({ forEver: true });
-              await push(db, queue, 2);
-              await emptied(queue);
-            };
-            if (isRunner) {
-              await running({ [queue]: (job) => write(job) }, { config: [relay, {}] }, action);
-            } else {
-              const worker = new Worker(
-                [relay, {}],
-                queue,
-                (client, job) => write({ ...job, db: client }),
-                { log() {} },
-              );
-              await Promise.all([worker.run(), action().finally(() => worker.stop())]);
-            }
-            assert.deepEqual(await written(queue), [1, 2]);
-          }),
-        ),
-      ),
+      relayed(async (relay, cut) => {
+        const queue = await shortLeases();
+        const action = async () => {
+          await push(db, queue, 1);
+          await emptied(queue);
+          cut({ forEver: true });
+          await push(db, queue, 2);
+          await emptied(queue);
+        };
+        await running({ [queue]: (job) => write(job) }, { config: [relay, {}] }, action);
+        assert.deepEqual(await written(queue), [1, 2]);
+      }),
 
     'a worker stops although its host is silent': () =>
       relayed(async (relay, cut) => {
         const queue = await shortLeases();
-        const worker = new Worker(relay, queue, () => {}, { log() {} });
+        const worker = new Runner(relay, { [queue]() {} }, { log() {} });
         const end = worker.run();
         await until(async () => (await stat(queue, 'waiting')) === '1');
         cut({ forEver: true });
@@ -192,7 +177,7 @@ runTests(
     },
 
     async 'a query behind an open cursor uses up an attempt'() {
-      if (!released) return 'skipped'; // A pooler hides what the handler's session is doing.
+      if (!direct) return 'skipped'; // A pooler hides what the handler's session is doing.
       const queue = await newQueue({ retry_limit: 0 });
       await push(db, queue, 1);
       await workOff(queue, (job) => {
@@ -200,25 +185,6 @@ runTests(
         return write(job);
       });
       return assert.match((await reasons(queue))[0], /behind an open cursor/);
-    },
-
-    async 'a query of a Worker may wait for a slow stream'(queue) {
-      await push(db, queue, 1);
-      const worker = new Worker(
-        {},
-        queue,
-        async (client, message) => {
-          worker.stop();
-          client.query({ ...cursor(), handleReadyForQuery() {} });
-          await Promise.all([
-            write({ ...message, db: client }),
-            sleep(4500).then(() => client.connection.sync()),
-          ]);
-        },
-        { log() {} },
-      );
-      await worker.run();
-      assert.deepEqual([await written(queue), await stat(queue, 'acked')], [[1], '1']);
     },
   },
   7,

@@ -2,10 +2,10 @@
 'use strict';
 
 const assert = require('node:assert/strict');
-const { Worker, pushBatch } = require('..');
+const { pushBatch } = require('..');
 const { db, sql, newQueue, stat } = require('./support/database');
 const { asAdmin, askAllSessions, withPooler } = require('./support/pooler');
-const { emptied, reasons, runTests, workOff, write, written } = require('./support/running');
+const { reasons, runTests, workOff, write, written } = require('./support/running');
 
 const connectQuery =
   "SET search_path = store, public; SET ROLE tenant; SET app.region = 'north'; SET work_mem = 777";
@@ -157,9 +157,6 @@ runTests({
       const handler = (job) => job.db.query(job.payload).then(() => write(job, 1));
       await pushBatch(db, queue, ['SELECT 1', 'SET LOCAL work_mem = 888']);
       await workOff(queue, handler, { config });
-      await pushBatch(db, queue, ['SELECT 1']);
-      const worker = new Worker(config, queue, (client, job) => handler({ ...job, db: client }));
-      await Promise.all([worker.run(), emptied(queue).finally(() => worker.stop())]);
-      assert.deepEqual([await written(queue), await stat(queue, 'acked')], [[1, 1, 1], '3']);
+      assert.deepEqual([await written(queue), await stat(queue, 'acked')], [[1, 1], '2']);
     }),
 });

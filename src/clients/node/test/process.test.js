@@ -7,7 +7,7 @@ const { AsyncLocalStorage } = require('node:async_hooks');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { Client } = require('pg');
 const { push, pushBatch } = require('..');
-const { db, released, newQueue, stat } = require('./support/database');
+const { db, direct, newQueue, stat } = require('./support/database');
 const { workOff, range, runTests, write, written } = require('./support/running');
 
 const block = (milliseconds) =>
@@ -24,7 +24,7 @@ runTests(
       await pushBatch(db, queue, [
         text,
         { text: `${text} LIMIT $1`, values: [1] },
-        { text, name: released ? 'named' : undefined },
+        { text, name: direct ? 'named' : undefined },
       ]);
       await workOff(
         queue,
@@ -62,7 +62,6 @@ runTests(
     },
 
     async 'jobs that block in one turn of the loop do not add up'() {
-      if (released) return 'skipped';
       let queue;
       for (const pace of [1, 4, 12]) {
         // A busy machine can miss a short lease.

@@ -7,7 +7,6 @@ const { assertBatchesArrive } = require('./support/awkward');
 const {
   qlog: { push, pushBatch, assertPushed, flowOpen },
   db,
-  released,
   sql,
   stat,
   done,
@@ -107,7 +106,6 @@ runTests(
     },
 
     async 'unique jobs'(queue) {
-      if (released) return 'skipped';
       await sql("SELECT qlog.queue_set($1, 'dedup_until', 'done')", queue);
       await pushBatch(db, queue, [1, 2], { partitions: ['a', 'b'], dedupIds: ['job', 'job'] });
       await push(db, queue, 3, {
@@ -170,7 +168,6 @@ runTests(
     },
 
     async 'the assertion'(queue) {
-      if (released) return 'skipped';
       await sql("SELECT qlog.queue_subscribe($1, 'second')", queue);
       await sql('BEGIN');
       await assert.rejects(assertPushed(db, queue), /at least 1 .* found 0/);

@@ -5,8 +5,8 @@ const assert = require('node:assert/strict');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { inspect } = require('node:util');
 const { Client } = require('pg');
-const { Reject, Runner, Snooze, Worker, push, pushBatch } = require('..');
-const { db, released, sql, until, newQueue, stat } = require('./support/database');
+const { Reject, Runner, Snooze, push, pushBatch } = require('..');
+const { db, direct, sql, until, newQueue, stat } = require('./support/database');
 const {
   running,
   emptied,
@@ -45,18 +45,6 @@ const script =
       await (typeof step === 'number' ? write(job, step) : job.db.query(step)).catch(() => {});
     }
   };
-
-async function workOffWithWorker(queue, handler, config = {}) {
-  const worker = new Worker(
-    config,
-    queue,
-    (_, message) => {
-      handler(message);
-    },
-    { wait: '20 ms' },
-  );
-  await Promise.all([worker.run(), emptied(queue).finally(() => worker.stop())]);
-}
 
 runTests({
   async 'the fields of a job, and a handler for each queue'(urgent) {
@@ -126,7 +114,7 @@ runTests({
       { concurrency: 100, config: { application_name: queue } },
       async () => {
         await emptied(queue);
-        if (released)
+        if (direct)
           assert(
             (
               await sql('SELECT count(*) FROM pg_stat_activity WHERE application_name = $1', queue)
@@ -169,7 +157,6 @@ runTests({
   },
 
   async 'a key without order'() {
-    if (released) return 'skipped';
     const queue = await newQueue({ partition_concurrency: 3 });
     let started = 0;
     await pushBatch(db, queue, range(3), { partitions: ['a', 'a', 'a'] });
@@ -198,43 +185,19 @@ runTests({
     });
   },
 
-  async 'a hung handler holds up no other message'() {
-    for (const start of [
-      (queue, handler) => new Runner({}, { [queue]: handler }, { concurrency: 1 }),
-      (queue, handler) => new Worker({}, queue, (_, job) => handler(job)),
-    ]) {
-      const queue = await newQueue();
-      const go = gate();
-      await pushBatch(db, queue, range(400));
-      let calls = 0;
-      const worker = start(queue, () => ++calls === 40 && go);
-      const end = worker.run();
-      // The counts below also hold while the fortieth message is on its way.
-      await until(() => calls >= 40);
-      await until(async () => (await stat(queue, 'acked, leased, nacked')) === '39 1 0');
-      worker.stop();
-      go.open();
-      await end;
-      assert.equal(await stat(queue, 'acked, leased'), '40 0');
-    }
-  },
-
-  async 'the handlers of a Worker may answer their whole lease'() {
-    for (const options of [{ concurrency: 3 }, { concurrency: 3, atomic: false, batch: 5 }]) {
-      const queue = await newQueue();
-      await pushBatch(db, queue, range(6), { partitions: range(6).map(() => 'p') });
-      const worker = new Worker(
-        {},
-        queue,
-        async (client, message) => {
-          await write({ ...message, db: client });
-          await client.query(`SELECT ${process.env.QLOG_SCHEMA}.queue_ack($1)`, [message.lease_id]);
-        },
-        { ...options, wait: '20 ms', log() {} },
-      );
-      await Promise.all([worker.run(), emptied(queue).finally(() => worker.stop())]);
-      assert.deepEqual(await written(queue), range(6));
-    }
+  async 'a hung handler holds up no other message'(queue) {
+    const go = gate();
+    await pushBatch(db, queue, range(400));
+    let calls = 0;
+    const runner = new Runner({}, { [queue]: () => ++calls === 40 && go }, { concurrency: 1 });
+    const end = runner.run();
+    // The counts below also hold while the fortieth message is on its way.
+    await until(() => calls >= 40);
+    await until(async () => (await stat(queue, 'acked, leased, nacked')) === '39 1 0');
+    runner.stop();
+    go.open();
+    await end;
+    assert.equal(await stat(queue, 'acked, leased'), '40 0');
   },
 
   async 'a message on its last attempt is popped only for a free slot'() {
@@ -324,7 +287,6 @@ runTests({
   },
 
   async 'a batch does not commit the work for a message that has left it'(queue) {
-    if (released) return 'skipped';
     const [id] = await pushBatch(db, queue, [1, 2]);
     let moved = false;
     await workOff(
@@ -421,32 +383,24 @@ runTests({
   },
 
   async 'the deadline of a shutdown'() {
-    for (const start of [
-      (queue, handler, options) =>
-        new Runner({}, { [queue]: (job) => handler(job.db, job) }, options),
-      (...args) => new Worker({}, ...args),
-    ]) {
-      const queue = await newQueue({ retry_limit: 0 });
-      let started = 0;
-      await pushBatch(db, queue, [1, 2, 3]);
-      const worker = start(
-        queue,
-        async (client, job) => {
-          await write({ ...job, db: client });
-          started++;
-          await never;
-        },
-        { concurrency: 2, shutdownTimeout: '100 ms', log() {} },
-      );
-      const end = worker.run();
-      await until(() => started === 2);
-      worker.stop();
-      await end;
-      assert.deepEqual(
-        [await stat(queue, 'ready, leased, nacked, dead'), await written(queue)],
-        ['3 0 0 0', []],
-      );
+    const queue = await newQueue({ retry_limit: 0 });
+    let started = 0;
+    await pushBatch(db, queue, [1, 2, 3]);
+    async function handler(job) {
+      await write(job);
+      started++;
+      await never;
     }
+    const options = { concurrency: 2, shutdownTimeout: '100 ms', log() {} };
+    const worker = new Runner({}, { [queue]: handler }, options);
+    const end = worker.run();
+    await until(() => started === 2);
+    worker.stop();
+    await end;
+    assert.deepEqual(
+      [await stat(queue, 'ready, leased, nacked, dead'), await written(queue)],
+      ['3 0 0 0', []],
+    );
   },
 
   async 'leases are renewed, also during a shutdown'() {
@@ -464,7 +418,6 @@ runTests({
   },
 
   async 'a handler that has acknowledged its message is not cancelled, unlike its neighbour'() {
-    if (released) return 'skipped';
     // Alone, the ack ends the lease. With a neighbour, the lease shrinks, or ends with the delete.
     const plans = [['ack'], ['ack', 'delete'], ['ack', 'delete', 'stay']];
     const play = async (plan) => {
@@ -490,7 +443,6 @@ runTests({
   },
 
   async 'a locked message holds up no other ack'(queue) {
-    if (released) return 'skipped';
     const locker = new Client();
     const go = gate();
     const [id] = await pushBatch(db, queue, range(6));
@@ -595,7 +547,7 @@ runTests({
     const note = ({ name, message }) => name === 'QlogWarning' && warnings.push(message);
     process.on('warning', note);
     new Runner({}, { q: { handler() {}, batchSize: 5 } }, { consumerGroup: 'g', timeout: 5000 });
-    new Worker({}, 'q', () => {}, { retry_delay: '1 s', lease: 30000 });
+    new Runner({}, { q() {} }, { retry_delay: '1 s', lease: 30000 });
     new Snooze(30);
     await until(() => warnings.length === 6).finally(() => process.off('warning', note));
     assert.deepEqual(
@@ -634,7 +586,6 @@ runTests({
   },
 
   async 'the back-off may be long, and has the jitter of its queue'() {
-    if (released) return 'skipped';
     const queue = await newQueue({ retry_jitter: 50 });
     const waits = `SELECT extract(epoch FROM visible_at - now()) / 3600
       FROM qlog.qlog_messages WHERE queue = $1 AND state = 'retrying' ORDER BY 1`;
@@ -666,13 +617,6 @@ runTests({
     assert.deepEqual(await written(odd), [1]);
   },
 
-  async 'a Worker pops ten messages at most'(queue) {
-    const sizes = new Map();
-    await pushBatch(db, queue, range(300));
-    await workOffWithWorker(queue, ({ lease_id: id }) => sizes.set(id, (sizes.get(id) ?? 0) + 1));
-    assert(Math.max(...sizes.values()) <= 10);
-  },
-
   async 'an option that may mean the group is refused'(queue) {
     await push(db, queue, 1);
     for (const name of ['consumerGroup', 'consumer_group', 'groupId', 'gruop', 'Groups']) {
@@ -683,10 +627,6 @@ runTests({
     }
     await assert.rejects(
       new Runner({}, { [queue]: { handler() {}, group: 'audit' } }).run(),
-      /consumer group/,
-    );
-    await assert.rejects(
-      new Worker({}, queue, () => {}, { consumerGroup: 'audit' }).run(),
       /consumer group/,
     );
     assert.equal(await stat(queue, 'popped'), '0');

@@ -178,7 +178,6 @@ runTests({
     for (const given of [new pg.Pool(), new pg.Client(), [{}, new pg.Pool()]]) {
       assert.throws(() => new Producer(given), /must be a URL or a config, not a pool/);
       assert.throws(() => new qlog.Runner(given, { q() {} }), /not a pool/);
-      assert.throws(() => new qlog.Worker(given, 'q', () => {}), /not a pool/);
     }
     await assert.rejects(new Producer().push(queue, 1, { flow: 'f' }), /unknown options: flow/);
 

@@ -383,7 +383,7 @@ runTests({
     assert.equal(await stat(queue, 'dead'), '1');
   },
 
-  async 'records have fields, for a logger that names them'(queue) {
+  async 'records have fields, however the logger declares its parameters'(queue) {
     const message_id = await push(db, queue, 1);
     const records = [];
     await workOff(queue, fail, {
@@ -398,6 +398,6 @@ runTests({
     await push(db, queue, 2);
     const lengths = [];
     await workOff(queue, reject, { log: (...entry) => lengths.push(entry.length) });
-    assert.deepEqual(lengths, [2, 3]);
+    assert.deepEqual(lengths, [4, 4]);
   },
 });

@@ -148,7 +148,7 @@ const tests = {
     assert.deepEqual(await written(queue), [1, 2]);
   },
 
-  async 'steps need qlog_jobs 1.4, and wait while the server holds them'(queue) {
+  async 'steps wait for qlog_jobs, and while the server holds them'(queue) {
     const database = queue;
     const { PGUSER } = process.env;
     const asOwner = (text) => asAdmin(`SET ROLE ${PGUSER}; ${text}`, database);
@@ -159,21 +159,25 @@ const tests = {
     const log = (text, error) => logged.push(`${text} ${error.message}`);
     const handler = (job) => job.step('a', () => logged.push('called')).catch(ignore);
 
+    const delayed = async () =>
+      (await asOwner("SELECT FROM qlog_messages WHERE state = 'delayed'"))[1].rowCount;
+
     await running({ q: handler }, { config: { database }, log }, async () => {
       for (const change of ['', "CREATE EXTENSION qlog_jobs VERSION '1.3'"]) {
         await asAdmin(change, database);
         await asOwner("SELECT queue_push('q', '1')");
-        await until(() => logged.some((text) => /is dead/.test(text)));
-        assert.match(logged.splice(0)[0], /steps need version 1.4 of the extension qlog_jobs/);
+        await until(async () => (await delayed()) === 1);
+        await asOwner("SELECT queue_cancel_delayed('q')");
+        assert.match(logged.splice(0)[0], /steps need the extension qlog_jobs/);
       }
       // This stands in for a restored copy of the database.
-      const held = `CREATE FUNCTION job_resume(bigint, uuid, OUT kind text, OUT name text,
-        OUT state text, OUT result json) LANGUAGE plpgsql
+      const held = `ALTER EXTENSION qlog_jobs UPDATE;
+        CREATE OR REPLACE FUNCTION _qlog_jobs.job_records_json(lease_id bigint, id uuid)
+        RETURNS json LANGUAGE plpgsql
         AS $$ BEGIN RAISE SQLSTATE 'QL004' USING MESSAGE = 'held', HINT = 'Move.'; END $$`;
       await asAdmin(held, database);
       await asOwner("SELECT queue_push('q', n::text) FROM generate_series(1, 2) AS n");
-      const delayed = "SELECT FROM qlog_messages WHERE state = 'delayed'";
-      await until(async () => (await asOwner(delayed))[1].rowCount === 2);
+      await until(async () => (await delayed()) === 2);
     });
     assert.deepEqual(logged, ['could not resume jobs with steps. Move. held']);
   },

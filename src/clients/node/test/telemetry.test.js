@@ -20,7 +20,7 @@ new PgInstrumentation().enable(); // This must happen before pg is loaded.
 
 const { instrument, uninstrument } = require('../telemetry');
 const { PACKAGE, qlog, db, sql, until, newQueue } = require('./support/database');
-const { asAdmin, needJobs } = require('./support/pooler');
+const { needJobs } = require('./support/pooler');
 const { running, emptied, workOff, gate, runTests, write } = require('./support/running');
 
 const { Runner, Snooze, Unavailable, assertPushed, flowOpen, push, pushBatch } = qlog;
@@ -43,16 +43,19 @@ const pathOf = (span) => (span ? [...pathOf(parentOf(span)), span.name] : []);
 const inRequest = (action) =>
   trace.getTracer('test').startActiveSpan('request', (span) => action().finally(() => span.end()));
 
-/** Returns the values of a metric for a queue, by the value of an attribute. */
+/** Returns the sums of a metric for a queue, by the value of an attribute. */
 async function measured(name, queue, by = 'error.type') {
   const { resourceMetrics } = await reader.collect();
   const metric = resourceMetrics.scopeMetrics[0].metrics.find((m) => m.descriptor.name === name);
   const points = (metric?.dataPoints ?? []).filter(
     ({ attributes }) => attributes['messaging.destination.name'] === queue,
   );
-  return Object.fromEntries(
-    points.map(({ attributes, value }) => [attributes[by] ?? 'ok', value.count ?? value]),
-  );
+  const sums = {};
+  for (const { attributes, value } of points) {
+    const key = attributes[by] ?? 'ok';
+    sums[key] = (sums[key] ?? 0) + (value.count ?? value);
+  }
+  return sums;
 }
 
 runTests(
@@ -76,11 +79,15 @@ runTests(
       await new Runner({}, { [queue]: handler, [last]: ignore }).drain();
 
       const toJob = ['request', `send ${queue}`, `process ${queue}`];
-      assert.deepEqual(named('step first').map(pathOf), [[...toJob, 'step first']]);
-      assert.deepEqual(named('step second').map(pathOf), [[...toJob, 'step second']]);
+      const steps = named(`step ${queue}`);
+      assert.deepEqual(steps.map(pathOf), Array(2).fill([...toJob, `step ${queue}`]));
+      assert.deepEqual(
+        steps.map(({ attributes }) => attributes['qlog.step.name']),
+        ['first', 'second'],
+      );
       assert.deepEqual(named(`process ${last}`).map(pathOf), [['request', `process ${last}`]]);
       assert.deepEqual(await measured('messaging.client.consumed.messages', queue), { ok: 1 });
-      const inStep = spans.filter((span) => parentOf(span)?.name === 'step first');
+      const inStep = spans.filter((span) => parentOf(span) === steps[0]);
       assert.match(inStep.map(({ name }) => name).join(), /^pg.query:INSERT \w+$/);
 
       const [[send], [job]] = [named(`send ${queue}`), named(`process ${queue}`)];
@@ -95,7 +102,11 @@ runTests(
       assert.deepEqual([send.kind, send.attributes], [SpanKind.PRODUCER, attributes('send')]);
       assert.deepEqual(
         [job.kind, job.attributes, job.status.code],
-        [SpanKind.CONSUMER, { ...attributes('process'), 'qlog.attempt': 1 }, SpanStatusCode.UNSET],
+        [
+          SpanKind.CONSUMER,
+          { ...attributes('process'), 'qlog.attempt': 1, 'qlog.job.outcome': 'done' },
+          SpanStatusCode.UNSET,
+        ],
       );
     },
 
@@ -154,7 +165,7 @@ runTests(
       assert.equal(whole.parentSpanContext, undefined);
       assert.deepEqual(
         whole.links.map((link) => link.context.spanId),
-        [idOf(send), idOf(send)],
+        [idOf(send)],
       );
       for (const span of [send, whole])
         assert.equal(span.attributes['messaging.batch.message_count'], 2);
@@ -192,7 +203,10 @@ runTests(
       assert.deepEqual(await measured('messaging.process.duration', queue), { ok: 1, _OTHER: 1 });
       await assert.rejects(pushBatch(db, queue, [1, 2], { headers: [{}] }), { code: /^2/ });
       assert.equal(named(`send ${queue}`).at(-1).status.code, SpanStatusCode.ERROR);
-      assert.deepEqual(await measured('messaging.client.sent.messages', queue), { ok: 1 });
+      assert.deepEqual(await measured('messaging.client.sent.messages', queue), {
+        ok: 1,
+        22023: 2,
+      });
     },
 
     async 'a job that wakes has waited only once'(queue) {
@@ -232,18 +246,8 @@ runTests(
       assert.equal(named(`process ${queue}`).length, 2);
     },
 
-    async 'a flow opens with qlog_jobs 1.3, which stores no headers'(queue) {
-      const database = `old_jobs_${process.pid}`;
-      await asAdmin(`CREATE DATABASE ${database} OWNER ${process.env.PGUSER}`);
-      await asAdmin("CREATE EXTENSION qlog; CREATE EXTENSION qlog_jobs VERSION '1.3'", database);
-      const pool = new (require('pg').Pool)({ database });
-      await qlog.ensureQueue(pool, queue);
-      assert.match(await inRequest(() => flowOpen(pool, queue, 1)), /^[\da-f-]{36}$/);
-      await pool.end();
-    },
-
-    async 'with the conventions of 1.5, a batch links to each push once'(queue) {
-      instrument({ conventions: '1.5' });
+    async 'a batch links to each push once'(queue) {
+      instrument();
       await pushBatch(db, queue, Array(200).fill(1));
       await push(db, queue, 2);
       await workOff(queue, { batch: 1000, handler: ignore });
@@ -252,9 +256,9 @@ runTests(
       assert.deepEqual(linked, named(`send ${queue}`).map(idOf));
     },
 
-    async 'with the conventions of 1.5, a wait, a retry and a death differ'(queue) {
+    async 'a wait, a retry and a death differ'(queue) {
       await needJobs();
-      instrument({ meterProvider: newMeterProvider(), conventions: '1.5' });
+      instrument({ meterProvider: newMeterProvider() });
       await qlog.ensureQueue(db, queue, { retryLimit: 1, retryDelay: '1 ms' });
       const id = await push(db, queue, 1);
       async function handler(job) {
@@ -284,12 +288,12 @@ runTests(
       assert.deepEqual(failures, { retry: 1, dead: 1 });
     },
 
-    async 'with those conventions, a failed push is counted'(queue) {
-      instrument({ meterProvider: newMeterProvider(), conventions: '1.5' });
+    async 'a failed push is counted'(queue) {
+      instrument({ meterProvider: newMeterProvider() });
       await assert.rejects(pushBatch(db, queue, [1, 2], { partitions: ['only one'] }));
       const counts = await measured('messaging.client.sent.messages', queue);
       assert.deepEqual([counts.ok, Object.values(counts)], [undefined, [2]]);
-      assert.throws(() => instrument({ conventions: 1.5 }), /conventions must be/);
+      assert.throws(() => instrument({ conventions: '1.4' }), /conventions must be/);
     },
 
     async 'the tries of a step are retries'(queue) {
@@ -315,7 +319,7 @@ runTests(
     },
 
     async 'each run can begin a trace'(queue) {
-      instrument({ conventions: '1.5', traceEachRun: true });
+      instrument({ traceEachRun: true });
       await push(db, queue, 1);
       await workOff(queue, async (job) => {
         if (job.payload < 3) await push(job.db, queue, job.payload + 1);

@@ -4,7 +4,7 @@
 const assert = require('node:assert/strict');
 const { Pool } = require('pg');
 const { Reject, Runner, push } = require('..');
-const { db, released, sql, stat } = require('./support/database');
+const { db, sql, stat } = require('./support/database');
 const { range, runTests, write, written } = require('./support/running');
 
 runTests(
@@ -56,7 +56,6 @@ runTests(
     },
 
     async 'the timeout of drain names a limit'(queue) {
-      if (released) return;
       await sql("SELECT qlog.queue_set($1, 'rate_period', '1 h')", queue);
       await sql("SELECT qlog.queue_set($1, 'rate_limit', '1')", queue);
       for (const n of [1, 2]) await push(db, queue, n);
@@ -77,7 +76,6 @@ runTests(
         { [queue]: (job) => (job.payload ? write(job) : new Promise(() => {})) },
         { log() {} },
       );
-      if (released) return assert.rejects(runner.drain(), /needs the table/);
       for (const n of [1, 2]) {
         await push(db, queue, n, { delay: '1 h' });
         await runner.drain({ timeout: null });

@@ -5,7 +5,7 @@ const assert = require('node:assert/strict');
 const { hostname } = require('node:os');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { push, pushBatch } = require('..');
-const { db, released, sql, until, newQueue, stat } = require('./support/database');
+const { db, direct, sql, until, newQueue, stat } = require('./support/database');
 const {
   running,
   workOff,
@@ -135,7 +135,7 @@ runTests({
         4,
         'COMMIT',
         'COMMIT',
-        { name: released ? 'named' : '', text: 'SELECT 1' },
+        { name: direct ? 'named' : '', text: 'SELECT 1' },
       ),
     );
     assert.deepEqual(

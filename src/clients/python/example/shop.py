@@ -158,7 +158,7 @@ def start_tracing() -> None:
     provider = TracerProvider()
     provider.add_span_processor(BatchSpanProcessor(exporter))
     trace.set_tracer_provider(provider)
-    telemetry.instrument(conventions="1.5")
+    telemetry.instrument()
 
 
 def set_up(db: Db) -> None:

@@ -20,7 +20,7 @@ spans = InMemorySpanExporter()
 provider = TracerProvider()
 provider.add_span_processor(SimpleSpanProcessor(spans))
 trace.set_tracer_provider(provider)
-telemetry.instrument(conventions="1.5")
+telemetry.instrument()
 
 
 class Exports(unittest.TestCase):

@@ -107,7 +107,7 @@ async def flow_open_async(
         "keep": as_text("keep", keep),
     }
 
-    # Version 1.3 of the extension has no flow_set(), so that is called only if it is needed.
+    # Most flows need no call of flow_set().
     call = _OPEN
     if any(value is not None for value in extras.values()):
         call, values = _OPEN_AND_SET, {**values, **extras}

@@ -15,7 +15,6 @@ from .orm.polling import poll
 from .rules.queues import TypedQueue, name_of
 from .time.durations import Duration
 
-# The whole row comes as JSON, because qlog_jobs 1.3 lacks the columns about steps.
 _STATUS = """
     SELECT CAST(to_json(status) AS text)
     FROM qlog.job_status(

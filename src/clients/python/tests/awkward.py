@@ -41,7 +41,7 @@ def drained(queue: str) -> list[Any]:
     jobs: list[Any] = []
     count = len(payloads())
 
-    # drain() would work neither through a router nor with version 1.0.
+    # drain() would not work through a router.
     def handle(batch: Any) -> None:
         jobs.extend(batch.jobs)
         if len(jobs) >= count:

@@ -38,8 +38,7 @@ def until(condition: Callable[[], object]) -> None:
         time.sleep(0.02)
 
 
-RELEASED = os.environ["PGDATABASE"] == "released"
-needs_1_1 = unittest.skipIf(RELEASED, "not in version 1.0")
+IS_DIRECT = os.environ["PGDATABASE"] == "direct"  # No pooler is in between.
 
 
 class QueueTest(unittest.TestCase):

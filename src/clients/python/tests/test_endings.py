@@ -12,7 +12,7 @@ import psycopg
 import pytest
 from qlog_pg import AsyncRunner, Handler, Reject, Runner, StepFailed, job_send, push
 from qlog_pg.db.own_statements import OwnStatements
-from support import PATIENCE, SCHEMA, _db, as_admin, install_jobs, sql, until
+from support import PATIENCE, SCHEMA, _db, install_jobs, sql, until
 
 
 def setup_module():
@@ -242,22 +242,3 @@ class TestEndings(libraries.Db):
             Runner("", {"q": print}, all_deaths=True)
         with pytest.raises(ValueError, match="has no steps"):
             Handler(print, batch=2, reset_attempts=True)
-
-    def test_older_extensions(self):
-        as_admin("CREATE DATABASE older OWNER app")
-        with psycopg.connect(os.environ["QLOG_ADMIN"], dbname="older") as admin:
-            admin.execute("CREATE EXTENSION qlog VERSION '1.5'")
-            admin.execute("CREATE EXTENSION qlog_jobs VERSION '1.5'")
-        handlers = {
-            "resets": Handler(lambda job: job.step("a", list), reset_attempts=True),
-            "waits": lambda job: job.wait_for("a", wait_name="b"),
-        }
-        with psycopg.connect(dbname="older", autocommit=True) as db:
-            for queue, handler in handlers.items():
-                self.log.flush()
-                push(db, queue, 1)
-                with self.running(Runner("dbname=older", {queue: handler})):
-                    until(lambda: "need version 1.6 of the extension qlog_jobs" in self.logged())
-            assert db.execute("SELECT sum(nacked) FROM qlog_stat_queues").fetchone() == (0,)
-        with pytest.raises(RuntimeError, match="all_deaths needs version 1.6"):
-            Runner("dbname=older", handlers, on_death=print, all_deaths=True).run()

@@ -2,15 +2,12 @@
 
 import asyncio
 import importlib.util
-import unittest
 
 import flavors
 from flavors import INSERT, RunnerTest
 from qlog_pg import Runner, Snooze
-from support import RELEASED
 
 
-@unittest.skipIf(RELEASED, "version 1.0 cannot be drained")
 class Frozen:
     def libraries(self):
         """Yield a context manager that freezes the time, from each library that is installed."""

@@ -33,9 +33,6 @@ from test_orms import DRIVER, Done, Row
 
 IS_DIRECT = os.environ["PGDATABASE"] != "pooled"
 needs_direct = unittest.skipUnless(IS_DIRECT, "needs a session")
-needs_guard = unittest.skipUnless(
-    sql("SELECT 1 FROM pg_settings WHERE name = %s", "qlog.require_ack"), "this server has no guard"
-)
 PREPARING = {"prepare_threshold": 0 if IS_DIRECT else None}
 
 
@@ -44,7 +41,6 @@ class Guarded:
 
     orm = None
 
-    @needs_guard
     def test_stray_commit(self):
         async def handle(job):
             for statement in job.payload:
@@ -159,29 +155,6 @@ class Plain(Guarded):
         self.work_off(self.runner(handle, pool_size=1))
         self.assertEqual((seen, self.done()), (["app"] * 3, [1, 2, 3]))
 
-    def test_server_without_the_guard(self):
-        async def handle(job):
-            seen.append(
-                *await self.do(
-                    (
-                        await self.execute(
-                            job,
-                            "SELECT current_setting('qlog.require_ack', true) IS DISTINCT "
-                            "FROM 'on'",
-                        )
-                    ).fetchone()
-                )
-            )
-
-        seen = []
-        self.push(1, 2, 3)
-        with unittest.mock.patch.object(
-            own_statements, "SURVEY", own_statements.SURVEY.replace("require_ack", "absent")
-        ):
-            self.work_off(self.runner(handle, pool_size=1))
-        self.assertEqual(seen, [True] * 3)
-
-    @needs_guard
     def test_one_matching_pid_does_not_prove_a_direct_connection(self):
         """Here the pid of the handler's connection matches, and that of the runner's does not."""
 

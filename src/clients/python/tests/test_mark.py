@@ -1,4 +1,4 @@
-"""The statements of a job, the end of its settings, and the way for servers that lack the mark."""
+"""The statements of a job, and the end of its settings."""
 
 import contextlib
 import sys
@@ -9,7 +9,6 @@ import psycopg
 import pytest
 from qlog_pg import AsyncRunner, Django, SQLAlchemy
 from qlog_pg.db.connection import TracedAsyncConnection, TracedConnection
-from qlog_pg.db import own_statements
 from support import SCHEMA, sql
 
 LEFT_BEHIND = """SELECT concat(current_user, current_setting('app.tenant', true),
@@ -19,12 +18,6 @@ libraries.install_jobs()
 sql("""CREATE OR REPLACE FUNCTION qlog.choose_tenant() RETURNS void LANGUAGE plpgsql
        AS 'BEGIN EXECUTE ''SET app.tenant = 7''; SET ROLE tenant; END'""")
 CHOOSE_TENANT = f"SELECT {SCHEMA}.choose_tenant()"
-
-
-def without_mark():
-    """Make the runner take the server for one with the library of 1.4."""
-    survey = own_statements.SURVEY.replace("job_transaction", "absent")
-    return mock.patch.object(own_statements, "SURVEY", survey)
 
 
 def seen_by_other_clients():
@@ -81,14 +74,10 @@ class Each:
             ][job.payload - 1]
             await self.value(job, f"SELECT {SCHEMA}.{answer}")
 
-        for server, outcomes in (
-            (contextlib.nullcontext(), False),
-            (contextlib.nullcontext(), True),
-            (without_mark(), False),
-        ):
+        for outcomes in False, True:
             calls = []
             self.new_queue()
-            with server, self.running(self.handled_by(handle, outcomes=outcomes)) as end:
+            with self.running(self.handled_by(handle, outcomes=outcomes)) as end:
                 for number in 1, 2, 3:  # One at a time, so that there is only one lease.
                     self.push(number)
                     self.until_empty(end)
@@ -99,25 +88,22 @@ class Each:
             await self.write(job, 1)
             await self.value(job, "ROLLBACK AND CHAIN -- no rollback to a savepoint")
 
-        for server in contextlib.nullcontext(), without_mark():
-            self.new_queue(retry_limit=0)
-            self.push(1)
-            with server:
-                self.work_off(self.handled_by(handle))
-            assert ("rolled its transaction back" in self.dead(1)["1"], self.done()) == (True, [])
+        self.new_queue(retry_limit=0)
+        self.push(1)
+        self.work_off(self.handled_by(handle))
+        assert ("rolled its transaction back" in self.dead(1)["1"], self.done()) == (True, [])
 
-    def test_a_read_only_job_has_its_outcome_without_the_mark(self):
+    def test_a_read_only_job_has_its_outcome(self):
         async def handle(job):
             await self.value(job, "SET TRANSACTION READ ONLY")
             return 7
 
         self.push(1)
-        with without_mark():
-            self.work_off(self.handled_by(handle, outcomes=True))
+        self.work_off(self.handled_by(handle, outcomes=True))
         outcomes = "SELECT result::text FROM qlog.job_outcomes WHERE queue = %s"
         assert (sql(outcomes, self.queue), self.stat("acked, nacked")) == ([("7",)], (1, 0))
 
-    def test_jobs_and_steps_without_the_mark(self):
+    def test_a_step_may_choose_its_isolation_level_and_a_job_its_role(self):
         async def handle(job):
             async def step():
                 await self.value(job, "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE")
@@ -134,11 +120,9 @@ class Each:
         levels = []
         self.new_queue(retry_limit=0)
         self.push("stray", "usual")
-        with without_mark():
-            self.work_off(self.handled_by(handle))
+        self.work_off(self.handled_by(handle))
         assert (levels, self.done()) == (["serializable"] * 2, [1, 1, 2])
         assert list(self.dead(1)) == ['"stray"']
-        assert self.logged().count("older than 1.5") == 1
 
 
 class OnJobDb(Each):
@@ -155,10 +139,6 @@ class OnJobDb(Each):
             await self.execute(job, eval('t"SET app.tenant = {7:l}"'))
 
         self.assert_no_leak(change)
-
-    def test_nothing_leaks_without_the_mark(self):
-        with without_mark():
-            self.assert_no_leak(lambda job: self.value(job, CHOOSE_TENANT))
 
     @libraries.direct_only
     def test_a_job_without_a_transaction_gets_its_reset(self):
@@ -233,13 +213,6 @@ class TestAsyncDb(OnJobDb, libraries.AsyncDb):
 class TestDjango(Each, libraries.Dj):
     def reset_settings(self):
         self.orm = Django(reset_settings=True)
-
-    def test_reset_settings_is_refused_without_the_mark(self):
-        self.reset_settings()
-        self.push(1)
-        with without_mark(), pytest.raises(ValueError, match="reset_settings needs"):
-            self.work_off(self.handled_by(print))
-        assert self.stat("acked, nacked") == (0, 0)
 
 
 class TestSession(Each, libraries.Session):

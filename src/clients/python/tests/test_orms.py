@@ -11,7 +11,7 @@ import sqlalchemy.orm
 from django.db import DatabaseError, connection, models, transaction
 from flavors import RunnerTest
 from qlog_pg import AsyncRunner, Django, Handler, Runner, SQLAlchemy, push
-from support import RELEASED, sql, until
+from support import IS_DIRECT, sql, until
 
 DRIVER = os.environ.get("QLOG_DRIVER", "psycopg2")  # SQLAlchemy 2 also has psycopg
 
@@ -91,7 +91,7 @@ class Both:
         with self.running(self.orm_runner(handle, concurrency=1)) as end:
             self.push(1)
             self.until_empty(end)
-            if RELEASED:  # without a pooler
+            if IS_DIRECT:  # without a pooler
                 sql("SELECT pg_terminate_backend(%s, 60000)", pids[0])
             self.push(3, 2, 4)
             self.until_empty(end)
@@ -209,7 +209,7 @@ class WithSession(Sessions, flavors.Threads, RunnerTest):
         return job.session
 
 
-@unittest.skipUnless(RELEASED, "asyncpg prepares statements, which this pooler forgets")
+@unittest.skipUnless(IS_DIRECT, "asyncpg prepares statements, which this pooler forgets")
 class WithAsyncSession(Sessions, flavors.Tasks, RunnerTest):
     def setUp(self):
         super().setUp()

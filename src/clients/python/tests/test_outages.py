@@ -8,12 +8,11 @@ import socket
 import subprocess
 import sys
 import threading
-from unittest import mock
 
 import flavors
 import psycopg
 from flavors import INSERT, RunnerTest
-from qlog_pg import AsyncRunner, AsyncWorker, Runner, Worker
+from qlog_pg import AsyncRunner, Runner
 from support import PATIENCE, as_admin, sql, until
 
 HOST, PORT = os.environ["PGHOST"], os.environ.get("PGPORT", "5432")
@@ -115,8 +114,6 @@ class Outages(flavors.Threads, RunnerTest):
                 conninfo, {queue: lambda job: work(job.db, job)}, concurrency=1
             ),
             lambda conninfo, queue: AsyncRunner(conninfo, {queue: work_async}, concurrency=1),
-            lambda conninfo, queue: Worker(conninfo, queue, work),
-            lambda conninfo, queue: AsyncWorker(conninfo, queue, work),
         ]
         dead, lossy, cases = Relay(self), Relay(self), []
         failover = f"host=127.0.0.1,{HOST} port={dead.port},{PORT} connect_timeout=2"
@@ -134,11 +131,11 @@ class Outages(flavors.Threads, RunnerTest):
             until(
                 lambda: (
                     sql("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted")
-                    == [(8,)]
+                    == [(4,)]
                     and sql(
                         "SELECT sum(waiting) FROM qlog_stat_queues WHERE queue = ANY (%s)", queues
                     )
-                    == [(8,)]
+                    == [(4,)]
                 )
             )
             dead.silence(also_new_connections=True)
@@ -149,9 +146,9 @@ class Outages(flavors.Threads, RunnerTest):
                     self.push(number)
             self.queue += "_late"
             sql("SELECT queue_create(%s)", self.queue)
-            self.push(17)
+            self.push(len(cases) + 1)
             stack.enter_context(self.running(makers[0](failover, self.queue)))
-            until(lambda: len(self.done()) >= 17)
+            until(lambda: len(self.done()) > len(cases))
         self.assertEqual(
             (
                 self.done(),
@@ -160,7 +157,7 @@ class Outages(flavors.Threads, RunnerTest):
                     queues,
                 ),
             ),
-            (list(range(1, 18)), [(0,)]),
+            (list(range(1, len(cases) + 2)), [(0,)]),
         )
         self.assertIn("has been silent", self.logged())
 
@@ -275,35 +272,8 @@ class Outages(flavors.Threads, RunnerTest):
         self.work_off(Runner(f"host=127.0.0.1 port={relay.port}", handlers))
         self.assertEqual((relay.drops, leased), (None, [1, 1]))
 
-    def test_worker_stops_while_the_server_is_away(self):
-        """A job waits for the nack of an earlier one in its lease, which cannot be sent."""
-
-        def handle(db, message):
-            if sql(
-                "SELECT messages > 2 FROM qlog_leases WHERE lease_id = %s", message.lease_id
-            ) == [(True,)]:
-                relay.is_closed = True
-                until(lambda: relay.listener.fileno() < 0)
-                db.execute("SELECT")
-
-        relay = Relay(self)
-        worker = Worker(f"host=127.0.0.1 port={relay.port}", self.queue, handle)
-        self.push(*range(100))
-
-        # Pop ahead, and start what was popped, however slow the machine is.
-        with (
-            mock.patch.multiple("qlog_pg.rules.pop_size", HORIZON=PATIENCE, MEMORY=PATIENCE),
-            mock.patch("qlog_pg.rules.backlog.PATIENCE", PATIENCE),
-            self.running(worker) as end,
-        ):
-            until(lambda: "trying again" in self.logged())
-            worker.stop()
-            until(end.done)
-        self.assertIn("giving up", self.logged())
-
     def test_signal_that_reaches_another_thread(self):
         for run in (
-            'Worker("", "idle", print)',
             'Runner("", {"idle": print})',
             'AsyncRunner("", {"idle": asyncio.sleep})',
         ):
@@ -313,7 +283,7 @@ class Outages(flavors.Threads, RunnerTest):
                     "-c",
                     f"""if True:
                 import asyncio, signal, threading
-                from qlog_pg import AsyncRunner, Runner, Worker
+                from qlog_pg import AsyncRunner, Runner
                 runner = {run}
                 runner.stop_on_signals()
                 signal_self = lambda: signal.pthread_kill(threading.get_ident(), signal.SIGTERM)
@@ -330,17 +300,12 @@ class Outages(flavors.Threads, RunnerTest):
             raise ValueError("é€")
 
         conninfo = "client_encoding=LATIN1 options=-cDateStyle=German"
-        for make in (
-            lambda: Runner(conninfo, {self.queue: handle}),
-            lambda: Worker(conninfo, self.queue, lambda _, message: handle(message), batch=1),
-        ):
-            seen = []
-            self.new_queue(retry_limit=0)
-            push = "SELECT queue_push(%s, to_json(n || '€')) FROM generate_series(1, 2) n"
-            sql(push, self.queue)
-            self.work_off(make())
-            self.assertEqual(sorted(seen), [("1€", True), ("2€", True)])
-            self.assertIn("é", self.dead(2)['"2€"'])
+        seen = []
+        self.new_queue(retry_limit=0)
+        sql("SELECT queue_push(%s, to_json(n || '€')) FROM generate_series(1, 2) n", self.queue)
+        self.work_off(Runner(conninfo, {self.queue: handle}))
+        self.assertEqual(sorted(seen), [("1€", True), ("2€", True)])
+        self.assertIn("é", self.dead(2)['"2€"'])
 
     def test_one_signal_stops_all_runners(self):
         self.push(1)
@@ -350,13 +315,13 @@ class Outages(flavors.Threads, RunnerTest):
                 "-c",
                 f"""if True:
             import asyncio, os, signal, threading
-            from qlog_pg import AsyncWorker, Runner
-            async def idle(db, message): pass
+            from qlog_pg import AsyncRunner, Runner
+            async def idle(job): pass
             def hang(job):
                 os.kill(os.getpid(), signal.SIGTERM)
                 threading.Event().wait()
             runner = Runner("", {{"{self.queue}": hang}}, shutdown_timeout="100 ms")
-            worker = AsyncWorker("", "idle", idle)
+            worker = AsyncRunner("", {{"idle": idle}})
             runner.stop_on_signals()
             worker.stop_on_signals()
             threading.Thread(target=runner.run).start()

@@ -6,7 +6,8 @@ import libraries
 from django.db import connection
 from flavors import INSERT
 from qlog_pg import Django, SQLAlchemy
-from test_mark import without_mark
+
+libraries.install_jobs()
 
 SHOW_GUARD = "SHOW qlog.require_ack"
 
@@ -77,13 +78,11 @@ class WithOneConnection(Each):
                 guards.append(self.guard_outside_job())
 
         for orm in self.orms():
-            for server in [contextlib.nullcontext()] + [without_mark()] * (not orm.reset_settings):
-                self.orm, drivers, guards = orm, set(), []
-                self.new_queue(retry_limit=0)
-                self.push("usual", "fail", "step", "role")
-                with server:
-                    self.work_off(self.handled_by(handle, runner={"around": around}))
-                assert (guards, len(drivers), self.done()) == (["off"] * 4, 1, [1, 1, 1])
+            self.orm, drivers, guards = orm, set(), []
+            self.new_queue(retry_limit=0)
+            self.push("usual", "fail", "step", "role")
+            self.work_off(self.handled_by(handle, runner={"around": around}))
+            assert (guards, len(drivers), self.done()) == (["off"] * 4, 1, [1, 1, 1])
 
     def test_a_step_may_begin_past_the_orm(self):
         async def handle(job):
@@ -100,7 +99,7 @@ class WithOneConnection(Each):
         self.work_off(self.handled_by(handle))
         assert (self.done(), self.stat("acked, nacked")) == ([1, 2, 3], (1, 0))
 
-    def test_a_step_that_begins_past_the_orm_rolls_back_without_the_mark(self):
+    def test_a_step_that_begins_past_the_orm_rolls_back(self):
         async def handle(job):
             async def fail():
                 await self.raw(driver, INSERT % 2)
@@ -112,8 +111,7 @@ class WithOneConnection(Each):
             job.step("two", self.adapt(fail))
 
         self.push(1)
-        with without_mark():
-            self.work_off(self.handled_by(handle))
+        self.work_off(self.handled_by(handle))
         assert (self.done(), "ValueError" in self.dead(1)["1"]) == ([1], True)
 
 

@@ -9,7 +9,7 @@ import awkward
 import psycopg
 import sqlalchemy.ext.asyncio
 from qlog_pg import push_batch, push_batch_async
-from support import RELEASED, QueueTest, sql
+from support import IS_DIRECT, QueueTest, sql
 from test_producer import with_django, with_psycopg, with_psycopg2, with_session, with_sqlalchemy
 
 
@@ -56,7 +56,7 @@ class Payloads(QueueTest):
         async def main() -> None:
             async with await psycopg.AsyncConnection.connect() as db:
                 await check(db)
-            if RELEASED:  # asyncpg prepares statements, which the other run's pooler forgets.
+            if IS_DIRECT:  # asyncpg prepares statements, which the other run's pooler forgets.
                 driver = os.environ.get("QLOG_DRIVER", "asyncpg")
                 engine = sqlalchemy.ext.asyncio.create_async_engine(f"postgresql+{driver}://")
                 async with sqlalchemy.ext.asyncio.AsyncSession(engine) as session:

@@ -24,7 +24,7 @@ from qlog_pg import (
     push_batch,
     push_batch_async,
 )
-from support import RELEASED, QueueTest, needs_1_1, sql
+from support import IS_DIRECT, QueueTest, sql
 
 engine = sqlalchemy.create_engine("postgresql+psycopg2://")
 LATER = datetime(2100, 1, 1, tzinfo=timezone.utc)
@@ -169,7 +169,6 @@ class Producer(QueueTest):
 
         self.each_library(trial)
 
-    @needs_1_1
     def test_unique_jobs(self) -> None:
         def trial(transaction: Any) -> None:
             sql("SELECT qlog.queue_set(%s, 'dedup_until', 'done')", self.queue)
@@ -205,7 +204,6 @@ class Producer(QueueTest):
 
         self.each_library(trial)
 
-    @needs_1_1
     def test_assertion(self) -> None:
         def trial(transaction: Any) -> None:
             sql("SELECT qlog.queue_subscribe(%s, 'second')", self.queue)
@@ -248,14 +246,13 @@ class Producer(QueueTest):
                 deliver_at=LATER.replace(year=2000),
             )
             await push_batch_async(db, self.queue, [n + 1], dedup_ids=[n])
-            if not RELEASED:
-                await assert_pushed_async(db, self.queue, n + 1, dedup_id=str(n))
+            await assert_pushed_async(db, self.queue, n + 1, dedup_id=str(n))
             await db.commit()
 
         async def main() -> None:
             async with await psycopg.AsyncConnection.connect() as db:
                 await pushes(db, 1)
-            if not RELEASED:  # asyncpg prepares statements, which this pooler forgets.
+            if not IS_DIRECT:  # asyncpg prepares statements, which this pooler forgets.
                 return await pushes(await psycopg.AsyncConnection.connect(), 3)
             driver = os.environ.get("QLOG_DRIVER", "asyncpg")
             async_engine = sqlalchemy.ext.asyncio.create_async_engine(f"postgresql+{driver}://")
@@ -266,7 +263,6 @@ class Producer(QueueTest):
         asyncio.run(main())
         self.assertEqual(sorted(row[2] for row in self.popped()), [1, 2, 3, 4])
 
-    @needs_1_1
     def test_adapters_of_the_connection_change_nothing(self) -> None:
         class Garbling(psycopg.adapt.Dumper):
             def dump(self, value):

@@ -14,7 +14,7 @@ import psycopg
 import qlog_pg
 from flavors import INSERT, RunnerTest
 from qlog_pg import Handler, Reject, Snooze
-from support import SCHEMA, needs_1_1, sql, until
+from support import SCHEMA, sql, until
 
 
 class Both:
@@ -147,7 +147,6 @@ class Both:
         self.work_off(self.runner(handle))
         self.assertEqual(acked, [(1,)])
 
-    @needs_1_1
     def test_partition_concurrency(self):
         started = []
 
@@ -471,7 +470,6 @@ class Both:
         self.work_off(self.runner(handle, around=hook, concurrency=1))
         self.assertEqual((list(self.dead(1)), self.done()), (["1"], [1]))
 
-    @needs_1_1
     def test_retry_jitter(self):
         async def handle(job):
             raise ValueError
@@ -490,7 +488,6 @@ class Both:
         )
         self.assertTrue(11 < hours[0] < 18 < hours[-1] <= 24, hours)
 
-    @needs_1_1
     def test_long_retry_delay(self):
         async def handle(job):
             raise ValueError
@@ -513,15 +510,6 @@ class Both:
         self.assertRaisesRegex(
             TypeError, "did you mean 'group'", self.kind, "", {"q": handler}, consumer_group="audit"
         )
-        self.assertRaisesRegex(
-            TypeError,
-            "did you mean 'group'",
-            qlog_pg.Worker,
-            "",
-            "q",
-            print,
-            consumer_group="audit",
-        )
         self.assertRaisesRegex(TypeError, "did you mean 'timeout'", Handler, handler, timout="1 s")
         for options in {"timeout": "soon"}, {"timeout": 0}, {"pool_size": 0}, {"concurrency": "2"}:
             self.assertRaisesRegex(ValueError, *options, self.kind, "", {"q": handler}, **options)
@@ -532,7 +520,6 @@ class Both:
         self.kind("", {"q": handler}, timeout=30000)
         self.assertRegex(self.logged(), 'timeout has no unit.*"30 s"')
 
-    @needs_1_1
     def test_locked_message_holds_up_no_other_ack(self):
         async def handle(job):
             if job.payload == 1:
@@ -563,16 +550,11 @@ class Threads(Both, flavors.Threads, RunnerTest):
                     raise ValueError("a bad row")
             db.execute(INSERT, [message.payload])
 
-        for make in (
-            lambda: qlog_pg.Runner(
-                "", {self.queue: lambda job: handle(job.db, job)}, concurrency=1
-            ),
-            lambda: qlog_pg.Worker("", self.queue, handle),
-        ):
-            self.new_queue(retry_limit=0)
-            self.push(1, 3, 4)
-            self.work_off(make())
-            self.assertEqual((list(self.dead(1)), self.done()), (["1"], [3, 4]))
+        self.new_queue(retry_limit=0)
+        self.push(1, 3, 4)
+        handlers = {self.queue: lambda job: handle(job.db, job)}
+        self.work_off(qlog_pg.Runner("", handlers, concurrency=1))
+        self.assertEqual((list(self.dead(1)), self.done()), (["1"], [3, 4]))
 
     def test_rollback_through_another_cursor(self):
         self.new_queue(retry_limit=0)
@@ -588,30 +570,6 @@ class Threads(Both, flavors.Threads, RunnerTest):
             )
         )
         self.assertIn("ended its transaction", self.dead(1)["1"])
-
-    def test_worker_with_a_time_limit(self):
-        self.new_queue(retry_limit=0)
-        self.push(1, 2)
-        self.work_off(
-            qlog_pg.Worker(
-                "",
-                self.queue,
-                lambda db, message: message.payload == 1 and self.go.wait(),
-                timeout="500 ms",
-            )
-        )
-        self.assertIn("time limit", self.dead(1)["1"])
-
-    def test_concurrent_handlers_of_a_worker_share_no_lease(self):
-        def handle(db, message):
-            db.execute(INSERT, [message.payload])
-            db.execute(f"SELECT {SCHEMA}.queue_ack({message.lease_id})")
-            leases.add(message.lease_id)
-
-        leases = set()
-        self.push(*range(1, 21))
-        self.work_off(qlog_pg.Worker("", self.queue, handle, concurrency=4))
-        self.assertEqual((len(leases), self.done()), (20, list(range(1, 21))))
 
     def test_last_attempt_never_waits_alone(self):
         """If the runner died, the server would let a message die that is alone in its lease."""

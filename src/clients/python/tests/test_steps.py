@@ -776,27 +776,6 @@ class TestDb(Rules, libraries.Db):
             assert job_send(db, self.queue, job_id, "approved") == "sent"
         assert job_steps(_db, self.queue, job_id) == []
 
-    def test_an_older_extension(self):
-        async def handle(job):
-            job.step("a", lambda: None)
-
-        def install(version):
-            with psycopg.connect(os.environ["QLOG_ADMIN"], dbname=os.environ["PGDATABASE"]) as db:
-                db.execute("DROP EXTENSION IF EXISTS qlog_jobs")
-                if version:
-                    schema = os.environ["QLOG_SCHEMA"]
-                    db.execute(f"CREATE EXTENSION qlog_jobs VERSION '{version}' SCHEMA {schema}")
-
-        self.addCleanup(libraries.install_jobs)
-        self.addCleanup(install, None)
-        for version in (None, "1.3"):
-            install(version)
-            self.new_queue(retry_limit=0)
-            job_id = self.push_one()
-            self.work_off(self.handled_by(handle))
-            assert "steps need the extension qlog_jobs 1.4" in self.dead(1)["1"]
-        assert (self.status(job_id).state, self.status(job_id).steps) == ("dead", 0)
-
 
 class TestAsyncDb(AsyncRehearsal, Branches, Rules, libraries.AsyncDb):
     def connect(self):

@@ -140,11 +140,12 @@ class Each:
             "request > send",
             "request > send > process",
             "request > send > process",
-            "request > send > process > step 42",
-            "request > send > process > step 42 > INSERT",
-            "request > send > process > step null",
+            "request > send > process > step",
+            "request > send > process > step",
+            "request > send > process > step > INSERT",
             "run",
         ]
+        assert [span.attributes["qlog.step.name"] for span in self.spans("step")] == ["42", "null"]
         assert all(span.status.is_ok for span in self.spans())
         send, process = self.spans("send")[0], self.spans("process")[0]
         assert (send.kind, process.kind) == (trace.SpanKind.PRODUCER, trace.SpanKind.CONSUMER)
@@ -154,7 +155,8 @@ class Each:
             "messaging.destination.partition.id": "7",
             "messaging.message.id": str(member),
         }
-        for span, operation, more in (send, "send", {}), (process, "process", {"qlog.attempt": 1}):
+        of_job = {"qlog.attempt": 1, "qlog.job.outcome": "waiting"}
+        for span, operation, more in (send, "send", {}), (process, "process", of_job):
             names = {f"messaging.operation.{key}": operation for key in ("type", "name")}
             assert dict(span.attributes) == {**common, **names, **more}
         assert self.points("qlog.job.wait.duration")[None].count == 2  # not after the sleep
@@ -188,16 +190,16 @@ class Each:
         self.new_queue(retry_limit=0)
         push_batch(_db, self.queue, ["commit", "step", "hang", "reject", "snooze"])
         self.work_off(self.runner(handle, timeout="1 s"))
-        kinds = (
-            "psycopg.errors.UniqueViolation ZeroDivisionError TimeoutError qlog_pg.message.Reject"
-        )
+        kinds = "psycopg.errors.UniqueViolation ZeroDivisionError TimeoutError qlog_pg.Reject"
         failed = [span for span in self.spans("process") if not span.status.is_ok]
         assert sorted(span.attributes["error.type"] for span in failed) == sorted(kinds.split())
         assert self.spans("step")[0].attributes["error.type"] == "ZeroDivisionError"
 
         once = dict.fromkeys(kinds.split(), 1)
         durations = self.points("messaging.process.duration")
-        assert {kind: point.count for kind, point in durations.items()} == {**once, None: 2}
+        assert {kind: point.count for kind, point in durations.items() if kind} == once
+        by_outcome = self.points("messaging.process.duration", by="qlog.job.outcome")
+        assert (by_outcome["released"].count, by_outcome["done"].count) == (1, 1)
         assert durations["TimeoutError"].sum >= 1
         assert {kind: each.value for kind, each in self.points("qlog.job.failures").items()} == once
         assert self.points("messaging.client.sent.messages")[None].value == 5
@@ -294,7 +296,7 @@ class Each:
 
 
 class Conventions:
-    """The options conventions and trace_each_run, and the links that need no option."""
+    """The outcomes of jobs, the names of steps, the links, and the option trace_each_run."""
 
     def instrument(self, **options):
         self.reader = export.InMemoryMetricReader()
@@ -314,7 +316,7 @@ class Conventions:
             with self.request("alert"):
                 pass
 
-        self.instrument(conventions="1.5")
+        self.instrument()
         self.new_queue(retry_limit=1, retry_delay="1 ms")
         job_id = push(_db, self.queue, 1)
         with self.running(self.runner(handle, on_death=self.adapt(on_death))):
@@ -338,7 +340,7 @@ class Conventions:
         async def handle(job):
             await self.do(job.step("fails", lambda: 1 / 0, retries=1, backoff="1 ms"))
 
-        self.instrument(conventions="1.5")
+        self.instrument()
         self.push(1)
         self.work_off(self.runner(handle))
         assert self.outcomes() == ["retry", "dead"]
@@ -348,7 +350,7 @@ class Conventions:
             if job.payload < 3:
                 push(_db, self.queue, job.payload + 1)
 
-        self.instrument(conventions="1.5", trace_each_run=True)
+        self.instrument(trace_each_run=True)
         push(_db, self.queue, 1)
         with self.running(self.runner(handle, concurrency=1)):
             until(lambda: len(self.spans("process")) == 3)
@@ -365,7 +367,7 @@ class Conventions:
         [(kind, point)] = self.points("messaging.client.sent.messages").items()
         assert kind.startswith("psycopg.errors.") and point.value == 2
         with pytest.raises(ValueError, match="conventions must be"):
-            self.instrument(conventions=1.5)
+            self.instrument(conventions="1.4")
 
 
 class TestThreads(Each, Conventions, flavors.Threads, Watched):

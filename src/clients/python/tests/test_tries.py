@@ -6,7 +6,6 @@ import datetime
 import itertools
 import pickle
 import time
-from unittest import mock
 
 import libraries
 import psycopg
@@ -25,7 +24,6 @@ from qlog_pg import (
     push,
     redrive,
 )
-from qlog_pg.db import own_statements, servers
 from support import _db, sql, until
 
 
@@ -339,20 +337,6 @@ class TestDb(Rules, libraries.Db):
         runner = self.handled_by(lambda job: self.do(job.step("s", lambda: 1 / 0, retries=-1)))
         with pytest.raises(RuntimeError, match="has failed 100 times"):
             runner.run_job(None, self.queue, 1)
-
-    def test_an_outdated_extension_runs_no_step_with_the_wrong_rules(self):
-        async def handle(job):
-            await self.write_step(job, 1)
-
-        survey = servers.SURVEY.replace("proname = 'job_records'", "false")
-        self.new_queue(retry_limit=0)
-        self.push(1)
-        with mock.patch.multiple(own_statements, SURVEY=survey, HAS_JOB_RECORDS="false"):
-            with self.running(self.handled_by(handle, step_retries=1)):
-                until(lambda: "ALTER EXTENSION qlog_jobs UPDATE" in self.logged())
-            assert (self.done(), self.stat("nacked, dead")) == ([], (0, 0))
-            self.handled_by(handle).drain()
-        assert (self.done(), self.stat("acked")) == ([1], (1,))
 
     def test_a_job_is_no_suspect_after_a_step(self):
         """The short job comes while the long one runs, which goes on only when that is done."""

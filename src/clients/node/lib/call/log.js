@@ -26,16 +26,10 @@ function logToConsole(text, error, level) {
  * @returns {Log}
  */
 function toLog(logger = logToConsole) {
-  // A logger such as console.warn prints all that it gets, so only one that names the fourth
-  // parameter gets the fields.
-  const takesFields = logger?.length >= 4;
-
   /** @param {Parameters<Log>} entry */
   async function write([text, error, level, fields = {}]) {
     try {
-      if (takesFields) await logger(text, error, level, fields);
-      else if (level) await logger(text, error, level);
-      else await logger(text, error);
+      await logger(text, error, level, fields);
     } catch (failure) {
       console.warn(text, error, '\nThe logger failed:', failure);
     }

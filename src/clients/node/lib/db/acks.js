@@ -171,7 +171,5 @@ module.exports = {
   IS_WRITABLE,
   ackCall,
   ackMany,
-  ackUnlessReadOnly,
-  hasOutcomes,
   strictAck,
 };

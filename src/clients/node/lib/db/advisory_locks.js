@@ -2,7 +2,7 @@
 // own unlock is refused in a failed transaction.
 //
 // The server releases those of a marked transaction that aborts. Those of an earlier step, or of a
-// job without the mark, are settled here, which needs a direct connection.
+// job with `atomic: false`, are settled here, which needs a direct connection.
 'use strict';
 
 /** @typedef {import('./connection').Connection} Connection */

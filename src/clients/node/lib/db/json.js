@@ -2,6 +2,8 @@
 // need the slower library.
 'use strict';
 
+const losslessJson = require('lossless-json');
+
 /** @typedef {import('../rules/lease').Message} Message */
 /** @typedef {'bigint' | 'number'} LargeIntegers What they become. A Number may be rounded. */
 
@@ -16,22 +18,6 @@ const LARGE_INTEGER = /(?:^|[:,[])\s*-?(?:9\d{15}|\d{17,})\s*(?:$|[,\]}])/;
 function mayRound(text) {
   // The first pattern is much faster, because it lets V8 skip ahead.
   return MANY_DIGITS.test(text) && LARGE_INTEGER.test(text);
-}
-
-/**
- * Loads the optional package lossless-json, which only large integers need.
- * @returns {{ parse(text: string, reviver: null, options: object): unknown,
- *   stringify(value: unknown): string | undefined }}
- */
-function losslessJson() {
-  try {
-    // @ts-expect-error: The package is optional.
-    return require('lossless-json');
-  } catch (cause) {
-    throw new Error('large integers need the package lossless-json: npm install lossless-json', {
-      cause,
-    });
-  }
 }
 
 /**
@@ -54,7 +40,7 @@ const onDuplicateKey = ({ newValue }) => newValue;
  */
 function parse(text, largeIntegers = 'bigint') {
   if (largeIntegers === 'number' || !mayRound(text)) return JSON.parse(text);
-  return losslessJson().parse(text, null, { parseNumber, onDuplicateKey });
+  return losslessJson.parse(text, null, { parseNumber, onDuplicateKey });
 }
 
 /**
@@ -80,7 +66,7 @@ function stringify(value) {
   } catch (error) {
     // JSON.stringify is tried first, because it is much faster.
     if (!/BigInt/.test(String(error))) throw error;
-    return losslessJson().stringify(value);
+    return losslessJson.stringify(value);
   }
 }
 
@@ -105,56 +91,35 @@ function toBuffer(view) {
 }
 
 /**
- * Returns the position of the quote that ends a string of JSON.
- * @param {string} text
- * @param {number} opening The position of the quote that begins it.
+ * May JSON.parse have rounded an integer within this value? Any depth of nesting will do.
+ * @param {unknown} parsed
  */
-function closingQuote(text, opening) {
-  let at = opening + 1;
-  while (text[at] !== '"') at += text[at] === '\\' ? 2 : 1;
-  return at;
-}
-
-/**
- * Returns the text of each object in an array.
- * @param {string} text A valid JSON array of objects.
- */
-function splitObjects(text) {
-  const objects = [];
-  let start = 0;
-  let depth = 0;
-  for (let at = 0; at < text.length; at++) {
-    if (text[at] === '"') {
-      at = closingQuote(text, at); // Braces in a string do not count.
-    } else if (text[at] === '{') {
-      if (depth === 0) start = at;
-      depth++;
-    } else if (text[at] === '}') {
-      depth--;
-      if (depth === 0) objects.push(text.slice(start, at + 1));
-    }
+function mayBeRounded(parsed) {
+  const values = [parsed];
+  for (const value of values) {
+    if (Number.isInteger(value) && !Number.isSafeInteger(value)) return true;
+    if (value && typeof value === 'object')
+      Object.values(value).forEach((each) => values.push(each));
   }
-  return objects;
+  return false;
 }
 
 /**
  * Parses the messages of a pop. A message that cannot be read exactly gets the member `error`
- * instead of its payload and headers, so that only its own job fails.
+ * instead of its payload and headers, so that its job fails and the others run.
  * @param {string} text
  * @param {LargeIntegers} largeIntegers
  * @returns {Message[]}
  */
 function parseMessages(text, largeIntegers) {
-  if (largeIntegers === 'number' || !mayRound(text)) return JSON.parse(text);
-  // parse() throws for a large integer if the package lossless-json is missing. So each message is
-  // parsed alone.
-  return splitObjects(text).map((object) => {
-    try {
-      return parse(object);
-    } catch (error) {
-      return { ...JSON.parse(object), payload: null, headers: null, error };
-    }
-  });
+  try {
+    return parse(text, largeIntegers);
+  } catch (error) {
+    // Thousands of levels of nesting overflow the library's stack, but not that of JSON.parse.
+    return JSON.parse(text).map((/** @type {Message} */ message) =>
+      mayBeRounded(message) ? { ...message, payload: null, headers: null, error } : message,
+    );
+  }
 }
 
 /** Keeps a batch as it was popped, because a failed call may have changed the payloads. */
@@ -196,7 +161,6 @@ class Originals {
 module.exports = {
   Originals,
   hasBigInt,
-  mayRound,
   parse,
   parseMessages,
   stringify,

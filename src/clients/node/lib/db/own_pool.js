@@ -23,8 +23,6 @@ const LAST_TRIES = 5; // The server needs a moment to notice a closed connection
  * - starved: it has none, so the handlers must give one up.
  */
 class OwnPool {
-  /** No handler gets its connections. */
-  isPrivate = true;
   isStarved = false;
   #sharedUntil = 0;
   #isShrinking = false;
@@ -57,7 +55,7 @@ class OwnPool {
     return ![...this.#busy, ...this.#idle].some((connection) => this.servers.trusts(connection));
   }
 
-  /** @type {(isUrgent?: boolean) => Promise<Connection>} */
+  /** @returns {Promise<Connection>} */
   acquire() {
     return new Promise((resolve, reject) => {
       this.#waiters.push({ resolve, reject });

@@ -4,6 +4,8 @@
 
 const { AsyncResource } = require('node:async_hooks');
 const { isFull } = require('../rules/errors');
+const { OwnPool } = require('./own_pool');
+const { prepareForJobs } = require('./session');
 
 /** @typedef {import('./connection').Connection} Connection */
 /** @typedef {import('./own_pool').Waiter} Waiter */
@@ -12,7 +14,6 @@ const { isFull } = require('../rules/errors');
 /** Each of its places is unused, or has a connection that is being opened, idle or borrowed. */
 class Pool {
   #servers;
-  #prepare;
   #places;
   #unused;
   #opening = 0;
@@ -27,14 +28,12 @@ class Pool {
    * A place is the right to one connection, so `places` is the most that the pool will open.
    * @param {Servers} servers
    * @param {number} places
-   * @param {Pick<import('../run/mode').Mode, 'OwnPool' | 'prepare'>} mode
    */
-  constructor(servers, places, { OwnPool, prepare }) {
+  constructor(servers, places) {
     this.#servers = servers;
-    this.#prepare = prepare;
     this.#places = places;
     this.#unused = places;
-    /** @type {import('./own_pool').OwnPool} For the run's own statements, which go first. */
+    /** For the run's own statements, which go first. */
     this.ownPool = new OwnPool(servers, this);
   }
 
@@ -48,14 +47,10 @@ class Pool {
     return this.#idle.length === 0 && this.#unused === 0;
   }
 
-  /**
-   * @param {boolean} [goesFirst] Before those that are already waiting.
-   * @returns {Promise<Connection>}
-   */
-  acquire(goesFirst) {
+  /** @returns {Promise<Connection>} */
+  acquire() {
     return new Promise((resolve, reject) => {
-      if (goesFirst) this.#waiters.unshift({ resolve, reject });
-      else this.#waiters.push({ resolve, reject });
+      this.#waiters.push({ resolve, reject });
       this.#serveWaiters();
     });
   }
@@ -129,7 +124,7 @@ class Pool {
     let connection;
     try {
       connection = await this.#servers.connect();
-      await this.#prepare(connection, this.#servers);
+      await prepareForJobs(connection, this.#servers);
       return connection;
     } catch (error) {
       connection?.close();

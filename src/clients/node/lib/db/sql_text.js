@@ -97,12 +97,8 @@ function arrayText(texts) {
   return `{${texts.map((text) => (text === null ? 'NULL' : quote(text))).join(',')}}`;
 }
 
-/** @type {(bytes: Buffer) => boolean} Node.js 18.0 lacks its own function for this. */
-const isUtf8 = (bytes) => bytes.equals(Buffer.from(bytes.toString()));
-
 module.exports = {
   arrayText,
-  isUtf8,
   literal,
   literalToQualify,
   endsTransaction,

@@ -58,7 +58,7 @@ async function drainStep({ services, popper, recorder, slots }, statements, wait
   const wasIdle = popper.poppedAt > 0 && slots.isIdle;
   const acceptedBefore = slots.accepted;
   // This pushes the follow-up jobs of flows that have ended, which must be drained too.
-  await recorder?.upkeep();
+  await recorder.upkeep();
   await statements.query(MAKE_DUE, values);
   // A running job may still push more, so the queues cannot count as empty while one is held.
   if (!wasIdle) return false;
@@ -90,8 +90,8 @@ async function untilEmpty(run, waiting, seen) {
   const { log, servers, stopping } = run.services;
   const statements = new OwnStatements(run.services);
   await statements.query('', []); // That connects, so the features of the server are known.
-  if (!servers.features.hasMessagesTable) {
-    throw new Error('drain() needs the table qlog_messages, which a router and qlog 1.0 lack');
+  if (servers.extension.isRouter) {
+    throw new Error('drain() needs the table qlog_messages, which a router lacks');
   }
   let { accepted } = run.slots;
   let activeAt = monotonicMs();
@@ -109,7 +109,7 @@ async function untilEmpty(run, waiting, seen) {
     if (isSlow || polls % LIMITS_EVERY === 0) seen.limits = await holdingLimits(run, statements);
     await sleep(isSlow ? SLOW_POLL_MS : POLL_MS, { signal: stopping });
   }
-  await run.expired?.reportAll(statements);
+  await run.expired.reportAll(statements);
 }
 
 module.exports = { untilEmpty };

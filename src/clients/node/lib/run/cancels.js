@@ -77,7 +77,7 @@ class Cancels {
       try {
         // The check needs the table qlog_messages. Without it, as through a router, a call is
         // cancelled only when a renewal finds that its lease has ended.
-        if (calls.length > 0 && servers.features.hasMessagesTable) await this.#checkLeases(calls);
+        if (calls.length > 0 && !servers.extension.isRouter) await this.#checkLeases(calls);
       } catch (error) {
         if (!ended.aborted) log('could not look for cancelled jobs:', error);
         // A missing privilege, say, would fail each second. Jobs can run without this check.

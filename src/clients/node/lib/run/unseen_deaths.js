@@ -26,8 +26,7 @@ const CLAIM = `
   SELECT claim.*
   FROM unnest($1::text[]) AS name, qlog.qlog_claim_deaths(ARRAY[name], $2) AS claim LIMIT 1`;
 const CONFIRM = 'SELECT qlog.qlog_confirm_deaths($1, $2, $3)';
-// With the library of 1.6, the range may also have letters that an answer has made. These have the
-// reason of that answer. The reason is NULL for a role to which qlog_dead_letters is closed.
+// The reason is NULL for a role to which qlog_dead_letters is closed.
 const LETTERS = `
   SELECT queue, message_id, partition, attempt, dedup_id, last_error,
     extract(epoch FROM pushed_at) * 1000 AS pushed_ms,
@@ -35,12 +34,9 @@ const LETTERS = `
     CASE WHEN $4 THEN encode(payload_bytes, 'hex') END AS hex
   FROM (SELECT * FROM qlog.qlog_messages
         WHERE queue = $1 AND state = 'dead' AND place >= $2 AND place < $3
-        ORDER BY place LIMIT 100) AS letters
-  WHERE last_error IS NULL OR last_error LIKE '% more often than retry_limit allows'`;
+        ORDER BY place LIMIT 100) AS letters`;
 const CLOSED_REASON = 'its last attempt got no answer, and this role may not read the reason';
-const NEEDS_1_6 =
-  'allDeaths needs version 1.6 of the extension qlog, and does not work through a router; ' +
-  'as a superuser, run: ALTER EXTENSION qlog UPDATE';
+const ROUTER_LACKS_DEATHS = 'allDeaths does not work through a router';
 
 /**
  * Has an answer ended its job? If the server cannot tell, returns isLikely.
@@ -50,7 +46,7 @@ const NEEDS_1_6 =
  * @param {string} reason Of the answer. The server may have cut it.
  */
 async function hasDiedOf(statements, { servers, settings }, message, reason, isLikely = true) {
-  if (!servers.features.hasMessagesTable) return isLikely;
+  if (servers.extension.isRouter) return isLikely;
   const values = [message.queue, settings.group ?? '', message.message_id, message.attempt, reason];
   return statements.query(HAS_DIED, [...values, isLikely]).then(
     (rows) => rows.length > 0,
@@ -63,7 +59,6 @@ class ExpiredJobs {
   #services;
   #deaths;
   #onRefusal;
-  #isSupported = false;
   #dueAt = 0;
   /**
    * The report that is under way. Another one would find its claim on the server, and take all
@@ -116,15 +111,15 @@ class ExpiredJobs {
    * @param {{ ms: number, waitsForHooks: boolean }} patience
    */
   async #report(statements, { ms, waitsForHooks }) {
-    const { log, settings, stopping } = this.#services;
+    const { log, servers, settings, stopping } = this.#services;
     const deadline = monotonicMs() + ms;
     if (stopping.aborted || settings.queues.length === 0) return;
     this.#dueAt = monotonicMs() + LOOK_MS;
     try {
-      this.#isSupported ||= await this.#search(statements);
-      if (!this.#isSupported) {
+      if (!servers.hasGreeted) await statements.query('', []); // That connects.
+      if (servers.extension.isRouter) {
         this.#dueAt = monotonicMs() + SEARCH_MS;
-        if (settings.allDeaths) this.#onRefusal(new Error(NEEDS_1_6));
+        if (settings.allDeaths) this.#onRefusal(new Error(ROUTER_LACKS_DEATHS));
         return;
       }
       while (!stopping.aborted && monotonicMs() < deadline) {
@@ -138,19 +133,10 @@ class ExpiredJobs {
       }
       this.#dueAt = monotonicMs(); // The rest waits only for the next round.
     } catch (error) {
-      this.#isSupported = false; // The next server may be another.
       if (!isPermanent(error) || stopping.aborted) return;
       this.#dueAt = monotonicMs() + SEARCH_MS;
       log('could not look for jobs whose last lease has expired:', error);
     }
-  }
-
-  /** @param {OwnStatements} statements */
-  async #search(statements) {
-    await statements.query('', []); // That connects, so the extension's schema is known.
-    const name = this.#services.servers.extension.qualify('qlog.qlog_claim_deaths(text[], text)');
-    const [{ found }] = await statements.query('SELECT to_regprocedure($1) AS found', [name]);
-    return Boolean(found);
   }
 
   /**

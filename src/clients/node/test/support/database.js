@@ -10,7 +10,7 @@ const { Client } = require('pg');
 const PACKAGE = resolve(__dirname, '../..');
 const qlog = require(PACKAGE);
 const db = new Client();
-const released = process.env.PGDATABASE === 'released';
+const direct = process.env.PGDATABASE === 'direct'; // No pooler is in between.
 
 /** Returns the rows as arrays. */
 async function sql(text, ...values) {
@@ -42,4 +42,4 @@ const stat = async (queue, columns) =>
   (await sql(`SELECT ${columns} FROM qlog.qlog_stat_queues WHERE queue = $1`, queue))[0].join(' ');
 const done = async () => (await sql('SELECT n FROM done ORDER BY n')).flat();
 
-module.exports = { PACKAGE, qlog, db, released, sql, until, newQueue, stat, done };
+module.exports = { PACKAGE, qlog, db, direct, sql, until, newQueue, stat, done };

@@ -1,4 +1,4 @@
-// What applications of 1.3 and of 1.4 derive from the package's types.
+// What applications derive from the package's types.
 import { Pool } from 'pg';
 import * as qlog from 'qlog-pg';
 
@@ -8,7 +8,7 @@ declare const batch: qlog.Batch<number>;
 declare const status: qlog.Status;
 const numbers = qlog.defineQueue<number>('numbers');
 
-// 1.3 knows only names.
+// These know only names.
 export const push: typeof qlog.push = async (_, queue) => queue.trim();
 export const pushBatch: typeof qlog.pushBatch = async (_, queue, all) => all.map(() => queue);
 export const flowOpen: typeof qlog.flowOpen = async (_, queue) => queue.trim();
@@ -20,7 +20,7 @@ export function lowerCase(...[client, queue, payload]: Parameters<typeof qlog.pu
   return qlog.push(client, queue.toLowerCase(), payload);
 }
 
-// 1.4 also has defined queues.
+// These also take defined queues.
 export const named: typeof qlog.push = async (_, queue) =>
   typeof queue === 'string' ? queue : queue.name;
 lowerCase(db, numbers, 1);
@@ -51,7 +51,7 @@ for (const each of Object.values(handlers)) {
 }
 export const runner = new qlog.Runner({}, handlers);
 
-// A whole job that a test has made for 1.4 lacks waitForAny.
+// A whole job that a test has made may lack waitForAny.
 declare const ofRelease: Omit<qlog.RunnerJob<number>, 'waitForAny'>;
 export const whole: qlog.RunnerJob<number> = ofRelease;
 export const kind: 'sleep' | 'event' | null | undefined = status.wait_kind;

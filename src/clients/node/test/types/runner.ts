@@ -73,7 +73,7 @@ export async function annotated(job: Job<number>): Promise<boolean> {
   return job.is_last_attempt;
 }
 
-/** A test of a released program makes its jobs from the fields of that time. */
+/** An application's test may make a job by hand, from only these fields. */
 export const byHand = (message: Message, work: Work, handler: JobHandler) => [
   handler({ ...message, ...work }),
   new Runner({}, { queue: handler }),

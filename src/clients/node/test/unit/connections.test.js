@@ -6,18 +6,15 @@ const { test } = require('node:test');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { Pool } = require('../../lib/db/pool');
 const { Servers } = require('../../lib/db/servers');
-const { workerMode } = require('../../lib/legacy/mode');
 const { isFull } = require('../../lib/rules/errors');
 const { Answerer } = require('../../lib/run/answering');
-const { RUNNER_MODE } = require('../../lib/run/mode');
 const { Renewer } = require('../../lib/run/renewing');
 const { leaseOf } = require('./support');
 
 /** The services of a run, on a server with so much room that answers all with the same rows. */
-function mockServices(mode, rows, room) {
+function mockServices(rows, room) {
   const servers = {
     extension: { qualify: (text) => text },
-    features: {},
     trusts: () => true,
     retries: () => () => sleep(20, null, { ref: false }),
     async connect() {
@@ -26,35 +23,12 @@ function mockServices(mode, rows, room) {
     },
   };
   const settings = { queues: [{ name: 'q', handling: {} }] };
-  return { settings, mode, servers, pool: new Pool(servers, 1, mode), clock: { fearedStallMs: 0 } };
+  return { settings, servers, pool: new Pool(servers, 1), clock: { fearedStallMs: 0 } };
 }
-
-test('a Worker holds no lease back while a handler has its connection', async () => {
-  const stop = new AbortController();
-  const mode = workerMode({});
-  const services = { ...mockServices(mode, [{}], 1), stopping: stop.signal };
-  let taken;
-  async function fetch() {
-    await sleep(1100); // The options are then due.
-    const answer = this.statements.once('pop', []);
-    taken = services.pool.acquire();
-    await answer;
-    stop.abort();
-    return [{ lease_id: '7', queue: 'q', payload: '1' }];
-  }
-  let end;
-  const lease = await new Promise((accept) => {
-    const slots = { accept, load: { freeSlots: 1, unacked: 0 } };
-    end = Object.assign(new mode.Popper(services, slots), { fetch }).loop();
-  });
-  services.pool.release(await taken);
-  await end;
-  assert.equal(lease.id, '7');
-});
 
 test('a pooler whose made-up pid is right by chance is still a pooler', async () => {
   const servers = new Servers([{}], () => {}, new AbortController().signal);
-  const greeting = [{ rows: [] }, { rows: [{ pid: '41', standby: 'f' }] }];
+  const greeting = [{ rows: [] }, { rows: [{ pid: '41', standby: 'f', outdated: null }] }];
   const pidsAtLogin = [41, 40, 41];
   servers.open = async (server) => ({
     server,
@@ -75,7 +49,7 @@ test('poolers say in words that they are full', () => {
 });
 
 test('leases are renewed although the server is full', async () => {
-  const services = mockServices(RUNNER_MODE, [{ id: '7', ms: '900' }], 1);
+  const services = mockServices([{ id: '7', ms: '900' }], 1);
   const answerer = new Answerer(services, {});
   const lease = leaseOf([]);
   await answerer.statements.query('', []);
@@ -86,7 +60,7 @@ test('leases are renewed although the server is full', async () => {
 });
 
 test('on a full server, the handlers give up a connection for the renewals', async () => {
-  const { servers, pool } = mockServices(RUNNER_MODE, [], 0);
+  const { servers, pool } = mockServices([], 0);
   let room = 2;
   servers.trusts = ({ lost }) => !lost;
   servers.connect = async () => {

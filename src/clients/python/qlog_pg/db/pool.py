@@ -110,13 +110,10 @@ class Pool:
                 destroy(connection)
             return None
 
-    def put(self, connection: Connection, was_lent: bool = False) -> None:
+    def put(self, connection: Connection) -> None:
         with self._lock:
-            # While the runner has borrowed a connection, a handler may have replaced it.
-            is_spare = was_lent and len(self._idle) + len(self._admitted) >= self._size
-
             # A starved runner needs the place on the server for a connection of its own.
-            if is_spare or self._is_closed or self._servers.is_starved():
+            if self._is_closed or self._servers.is_starved():
                 destroy(connection)
             else:
                 self._idle.append((connection, self._servers.losses))

@@ -28,7 +28,7 @@ from django.utils.json import normalize_json
 from django.utils.module_loading import autodiscover_modules
 
 from ..call.recording import RESULT_MAX
-from ..db.extension import CREATE_JOBS, CREATE_QLOG, HAS_PRESENT_ID
+from ..db.extension import CREATE_JOBS, CREATE_QLOG
 from ..orm.caller import blocking, fetch_async
 from ..outcomes import Status, job_status
 from ..producer import push
@@ -234,8 +234,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
             rows = self.rows(_PAYLOAD_AND_TIMES, queue=queue, id=present_id)
             if not rows:
                 # The job has finished between the two statements, or a restore has changed its id.
-                if self.rows(HAS_PRESENT_ID):
-                    [(present_id,)] = self.rows(_PRESENT_ID, id=str(message_id))
+                [(present_id,)] = self.rows(_PRESENT_ID, id=str(message_id))
                 continue
             payload, pushed_at, leased_at, died_at = rows[0]
             if status.state == "running" and leased_at is None and looks < _LOOKS_FOR_LEASE:

@@ -11,7 +11,7 @@ from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
 from django.db import DatabaseError
 
-from ..db.extension import FIND, FIND_JOBS
+from ..db.extension import FIND, FIND_JOBS, FIND_OUTDATED, describe_outdated
 from ..rules.errors import brief_reason
 from .backend import HOW_TO_INSTALL, Backend, all_backends
 from .options import Options
@@ -63,6 +63,10 @@ def check_database(backend: Backend) -> list[checks.Warning]:
 
 def _check_extensions(backend: Backend) -> Iterator[checks.Warning]:
     with backend.connection.cursor() as cursor:
+        cursor.execute(FIND_OUTDATED)
+        if outdated := cursor.fetchone()[0]:
+            yield backend.warning(5, describe_outdated(outdated))
+            return
         for name, find in ("qlog", FIND), ("qlog_jobs", FIND_JOBS):
             cursor.execute(find)
             if not cursor.fetchall():

@@ -2,7 +2,7 @@
 
 A failed job has no outcome, only the reason of its nack. So a worker appends a last line to that:
     task shop.tasks.send raised builtins.KeyError; started 2030-01-31T12:00:00+00:00 on host:4711
-The server's own reasons, such as "lease expired", and those of version 1.3 lack that line.
+The server's own reasons, such as "lease expired", lack that line.
 """
 
 from __future__ import annotations
@@ -64,9 +64,13 @@ def write_failure(
 
 def read_failure(reason: str) -> Failure:
     line = _LAST_LINE.search(reason)
+    path = _class_at_start(reason) if line is None else line[1]
+
+    # Reasons that are stored may name our errors by a module that is gone.
+    path = re.sub(r"^qlog_pg\.message\.", "qlog_pg.", path)
+    error = Error(exception_class_path=path, traceback=reason)
     if line is None:
-        return Failure(Error(exception_class_path=_class_at_start(reason), traceback=reason))
-    error = Error(exception_class_path=line[1], traceback=reason)
+        return Failure(error)
     return Failure(error, datetime.fromisoformat(line[2]), line[3])
 
 

@@ -16,7 +16,6 @@ from ..runner import Runner
 from ..steering import ensure_queue
 from .backend import Backend
 from .declared import load_tasks
-from .handler import Context as Context  # noqa: F401 (Applications import it from here.)
 from .handler import TaskHandler, checked_payload
 from .options import Options
 from .queues import has_uncommitted_tasks

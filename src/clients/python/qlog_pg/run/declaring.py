@@ -6,7 +6,7 @@ from ..call.log import warn
 from ..call.state import RunState
 from ..db.own_statements import OwnStatements
 from ..db.queue_options import DIFFERS
-from ..db.sql_text import literal
+from ..db.sql_text import literal, unguarded
 
 _UNAPPLIED = f"""
     SELECT to_json(string_agg(key, ', ' ORDER BY key))
@@ -28,7 +28,7 @@ def create_missing_queues(state: RunState, statements: OwnStatements) -> None:
             create = f"""
                 SELECT {features.prefix}queue_create({name}, {options}, if_not_exists => true)
                 WHERE NOT EXISTS (SELECT FROM {features.prefix}qlog_queues WHERE queue = {name})"""
-            statements.text(features.unguarded(create))
+            statements.text(unguarded(create))
             query = _UNAPPLIED.format(prefix=features.prefix, name=name, options=options)
             unapplied = statements.value(query)
             if unapplied:

@@ -3,7 +3,7 @@
 import random
 
 import pytest
-from qlog_pg.rules.answers import ACK, COMMITTED, LAPSE, RELEASE, Answer, Outbox
+from qlog_pg.rules.answers import ACK, COMMITTED, RELEASE, Answer, Outbox
 from qlog_pg.rules.backlog import PATIENCE, Backlog, lanes_of
 from qlog_pg.rules.lease import Lease, Policy, ids_of
 
@@ -167,9 +167,9 @@ def test_each_message_is_answered_once_and_succeeds_in_order(bench, seed):
             running.append(lane)
         elif running:
             lane = running.pop(chance.randrange(len(running)))
-            answer = chance.choice([ACK, ACK, COMMITTED, NACK, REJECT, RELEASE, LAPSE])
+            answer = chance.choice([ACK, ACK, COMMITTED, NACK, REJECT, RELEASE])
             succeeded += ids_of(lane.running) if answer in (ACK, COMMITTED) else []
-            unsent += ids_of(lane.running) if answer in (COMMITTED, LAPSE) else []
+            unsent += ids_of(lane.running) if answer is COMMITTED else []
             bench.backlog.finish(lane, answer, now)
 
     sent = [each for _, text in bench.answers() for each in text.split()]

@@ -1,7 +1,6 @@
 """How much to pop, and from which queues."""
 
 import pytest
-from qlog_pg.legacy.mode import WorkerMode
 from qlog_pg.rules.pop_size import (
     BYTES_MAX,
     HORIZON,
@@ -11,7 +10,6 @@ from qlog_pg.rules.pop_size import (
     Room,
     Throughput,
     answers_lag,
-    count_single_pops,
     plan_pops,
     room_for,
     room_of,
@@ -35,20 +33,6 @@ NOTHING = Load(free_slots=0, ahead=0, waiting=0, waiting_bytes=0, unanswered=0, 
 )
 def test_room(load, room):
     assert room_for(NOTHING._replace(**load)) == room
-
-
-@pytest.mark.parametrize(
-    "load, room",
-    [
-        (dict(free_slots=1, ahead=9), 10),
-        (dict(free_slots=0, ahead=9), 0),
-        (dict(free_slots=1, ahead=9, unanswered=1), 0),
-        (dict(free_slots=3, unanswered=5), 2),
-    ],
-)
-def test_a_worker_needs_a_free_slot_for_its_pop_and_one_for_its_answers(load, room):
-    mode = WorkerMode(batch=10, wait="2 s", renew=True)
-    assert mode.room_for(NOTHING._replace(**load)) == room
 
 
 def test_handlers_must_not_outrun_their_acks():
@@ -137,8 +121,3 @@ def test_a_few_pops_stay_apart():
 def test_the_queue_of_a_suspect_is_asked_first():
     (plan,) = plan_pops("abc", 1, dict.fromkeys("abc"), places={}, first="c")
     assert plan.queues == ["c", "a", "b"]
-
-
-def test_single_pops_grow_while_they_find_messages():
-    assert [count_single_pops(100, found) for found in (0, 1, 3, 30)] == [1, 3, 7, 32]
-    assert count_single_pops(2, 30) == 2

@@ -14,7 +14,7 @@ NOON = datetime(2030, 6, 1, 12, tzinfo=timezone.utc).timestamp()
 
 def read(payload="", binary=None, pushed_at="2030-06-01T12:00:00+00:00"):
     lease = ["q", 7, "2030-06-01T14:01:00.5+02:00", "2030-06-01T14:00:00.25+02:00"]
-    return FEW.read([["id", "", 1, payload, binary, "", None, pushed_at, *lease]])
+    return FEW.read(json.dumps([["id", "", 1, payload, binary, "", None, pushed_at, *lease]]))
 
 
 def test_a_row_has_the_form_of_a_large_pop():
@@ -29,12 +29,12 @@ def test_a_payload_that_is_no_json_stays_with_its_message():
     second = json.dumps(["b", "k", 2, True, "", "d", 6])
     text = pops.BOUNDARY.join([lease, first, "1\x1e2", second, ""])
     rows = [["a", "", 1, "1\x1e2", None, "{}", None, 5], ["b", "k", 2, None, "", None, "d", 6]]
-    assert many.read(many.decode(text)) == Delivery("q", 7, 60, rows)
+    assert many.read(text) == Delivery("q", 7, 60, rows)
 
 
 def test_a_pop_without_messages():
     for pop in FEW, FEW._replace(expects_few=False):
-        assert pop.read(pop.decode("null")) is None
+        assert pop.read("null") is None
 
 
 @pytest.mark.parametrize(

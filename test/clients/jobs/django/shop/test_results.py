@@ -98,8 +98,9 @@ class Results(WorkerTestCase):
             self.assertIn(socket.gethostname(), result.worker_ids[-1])
         self.assertEqual(len(mail.outbox), len(results))
 
-    def test_reasons_of_version_1_3_and_of_the_server(self):
+    def test_reasons_without_a_last_line(self):
         cases = {"socket.gaierror: no\n  at f (a.py:1)": socket.gaierror, "KeyError": KeyError, "lease expired": RuntimeError, "id: 1": RuntimeError}
+        cases["qlog_pg.message.Reject: as it was stored by 1.11"] = Reject
         for reason, kind in cases.items():
             result = write.enqueue("x")
             rows("SELECT qlog.queue_reject(lease_id, reason => %s) FROM qlog.queue_pop('default')", reason)

@@ -1,9 +1,11 @@
 """The checks, the errors of enqueue(), a TestCase and the flush."""
 
+import getpass
 import io
 from datetime import timedelta
 from unittest import mock
 
+import psycopg
 from django.conf import settings
 from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
@@ -82,6 +84,14 @@ class Checks(WorkerTestCase):
             self.assertEqual(findings(), "")
             self.assertRegex(findings("bare"), r"(?s)lacks the extension qlog\n.*lacks the extension qlog_jobs")
             self.assert_enqueue_says("CREATE EXTENSION", "bare")
+
+    def test_an_outdated_extension(self):
+        [(version,)] = rows("SELECT extversion FROM pg_extension WHERE extname = 'qlog_jobs'")
+        superuser = self.enterContext(psycopg.connect(user=getpass.getuser(), dbname=connection.settings_dict["NAME"], autocommit=True))
+        change = "UPDATE pg_extension SET extversion = %s WHERE extname = 'qlog_jobs'"
+        self.addCleanup(superuser.execute, change, [version])
+        superuser.execute(change, ["1.10"])
+        self.assertRegex(findings("default"), "has qlog_jobs 1.10; .* ALTER EXTENSION qlog_jobs UPDATE")
 
     def test_missing_queues_and_permissions(self):
         runner()

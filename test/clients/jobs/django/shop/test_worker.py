@@ -55,13 +55,7 @@ class Deploys(WorkerTestCase):
             self.assertEqual(state(result), ("dead", 4))
             self.assertIs(ended(result).errors[0].exception_class, LookupError)
 
-    def test_the_names_of_version_1_3_stay(self):
-        from qlog_pg.django_tasks.backend import Backend, as_local, declared_task  # noqa: F401
-        from qlog_pg.django_tasks.worker import Context, runner  # noqa: F401
-
-        self.assertEqual(list(Context.__dataclass_fields__), ["task_result", "job"])
-
-    def test_the_payload_is_that_of_version_1_3(self):
+    def test_the_stored_payload_keeps_its_form(self):
         stored = {"task": "shop.tasks.write", "args": ["old"], "kwargs": {}, "enqueued_at": "2026-01-01T00:00:00+00:00", "run_after": None}
         with mock.patch.object(timezone, "now", lambda: datetime.fromisoformat(stored["enqueued_at"])):
             write.enqueue("old")

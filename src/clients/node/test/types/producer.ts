@@ -2,29 +2,31 @@
 // test/lint/checkers.sh compiles this, and nothing runs it.
 import { Client, Pool } from 'pg';
 import {
+  type Job,
   Producer,
   Reject,
+  Runner,
   Snooze,
   Unavailable,
-  Worker,
   assertPushed,
   push,
   pushBatch,
 } from '../..';
 
 export async function use(client: Client, pool: Pool): Promise<string[]> {
-  const worker = new Worker<{ id: number }>(
+  const worker = new Runner(
     [{ host: 'a' }, 'postgresql://b'],
-    'mail',
-    async (db, { payload, lease_id }) => {
-      await push(db, 'next', payload.id, {
-        partition: payload.id,
-        dedupId: lease_id,
-        onDuplicate: 'replace',
-      });
-      if (payload.id === 0) throw new Unavailable(null, { onlyPartition: true, reason: '429' });
-      // @ts-expect-error: the payload has no such member
-      throw payload.name ? new Reject('no') : new Snooze('1 h');
+    {
+      async mail({ db, payload, lease_id }: Job<{ id: number }>) {
+        await push(db, 'next', payload.id, {
+          partition: payload.id,
+          dedupId: lease_id,
+          onDuplicate: 'replace',
+        });
+        if (payload.id === 0) throw new Unavailable(null, { onlyPartition: true, reason: '429' });
+        // @ts-expect-error: the payload has no such member
+        throw payload.name ? new Reject('no') : new Snooze('1 h');
+      },
     },
     { concurrency: 4, retryDelay: '5 s' },
   );

@@ -1,6 +1,0 @@
-"""A path from which applications import these names."""
-
-from .legacy.worker import AsyncWorker
-from .message import Message
-
-__all__ = ["AsyncWorker", "Message"]

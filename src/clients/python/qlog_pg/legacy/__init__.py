@@ -1,1 +1,0 @@
-"""The classes Worker and AsyncWorker, which are runners in another Mode."""
