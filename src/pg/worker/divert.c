@@ -16,8 +16,10 @@
 #include "pg/base/times.h"
 #include "pg/log/flush.h"
 #include "pg/files/backup.h"
+#include "pg/files/disk.h"
 #include "pg/files/io.h"
 #include "pg/files/sleepers.h"
+#include "pg/files/store_room.h"
 #include "pg/worker/checkpoint.h"
 #include "pg/worker/worker.h"
 
@@ -41,16 +43,27 @@ divert_discard(QcError *err)
 }
 
 /* The copy must not fill the disk, so as much again has to stay free. */
+static bool
+divert_has_room(const char *path, uint64 used)
+{
+	struct statvfs disk;
+
+	return statvfs(path, &disk) != 0 || (uint64) disk.f_bavail * disk.f_frsize >= 2 * used;
+}
+
 static QcStatus
 divert_check_room(QsStore *store, const char *path, QcError *err)
 {
-	struct statvfs disk;
 	uint64_t	used;
 	uint64_t	limit;
 	int			rc = qlog_fault(QLOG_FAULT_STORE);
 
 	qs_size(store, &used, &limit);
-	if (rc == 0 && statvfs(path, &disk) == 0 && (uint64) disk.f_bavail * disk.f_frsize < 2 * used)
+
+	/* The first store will need no room for a further checkpoint. But a full disk would not give it back if the copy fails. */
+	if (rc == 0 && !divert_has_room(path, used) && !qlog_disk_short())
+		qlog_store_room_release();
+	if (rc == 0 && !divert_has_room(path, used))
 		rc = ENOSPC;
 	return rc == 0 ? QC_OK : qc_error_sys(err, rc, SECOND, "could not copy the checkpoint");
 }
@@ -139,6 +152,7 @@ qlog_divert_begin(QlogWorker *worker, QsStore **store, const void *batch, size_t
 	}
 	qs_close(*store);
 	*store = second;
+	qlog_store_room_forget();
 
 	/* To the low-water mark, the frozen store is one more snapshot. */
 	qlog_lock_state();
