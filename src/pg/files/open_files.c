@@ -6,6 +6,7 @@
 
 #include "pg/base/settings.h"
 #include "pg/files/io.h"
+#include "pg/files/sleepers.h"
 #include "pg/shared/shmem.h"
 
 static QlogForgetFile forget_cached[2]; /* of the caches of records and of ids, once they are used */
@@ -55,5 +56,5 @@ void
 qlog_files_catch_up(void)
 {
 	if (qlog_inval_receive(qlog_files_forget))
-		qlog_inval_caught_up(has_files());
+		qlog_inval_caught_up(qlog_sleepers_catch_up() || has_files());
 }

@@ -25,6 +25,9 @@ extern bool qlog_store_is_diverted(void);
 /* Absolute path of the directory of the store in use. */
 extern void qlog_store_path(char path[MAXPGPATH]);
 
+/* Close the store if its file has been replaced. Returns true if this process still has it open for reading. */
+extern bool qlog_sleepers_catch_up(void);
+
 /* Ask for a checkpoint without waiting, and return the number that checkpoints_done will then reach. */
 extern uint32 qlog_checkpoint_ask(void);
 

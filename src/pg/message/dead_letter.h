@@ -75,10 +75,10 @@ extern QcStatus qlog_letters_ops(QlogLetters *letters, QcOp *ops, QcError *err);
 extern void qlog_letters_trace(const QlogLetters *letters, const QcOp *ops);
 
 /*
- * Turn a message into its dead letter: drop its time to live, and add its origin and the reason, as
- * its effect has them. If these would make it too large for a log file, the effect asks for a note.
+ * Turn a message into its dead letter: drop its time to live, and add its origin and the reason. A reason without bytes
+ * stands for the text of the effect's cause. If these would make it too large for a log file, the effect asks for a note.
  */
-extern void qlog_dead_frame(QcMessage *message, QcDead *dead, QlogName partition);
+extern void qlog_dead_frame(QcMessage *message, QcDead *dead, QlogName partition, QcStr reason);
 
 /*
  * Make the letter for an unreadable message. It has no payload; its palloc'ed reason is the error.

@@ -17,6 +17,7 @@
 #include "pg/log/flush.h"
 #include "pg/files/backup.h"
 #include "pg/files/disk.h"
+#include "pg/files/invalidation.h"
 #include "pg/files/io.h"
 #include "pg/files/sleepers.h"
 #include "pg/files/store_room.h"
@@ -92,7 +93,7 @@ divert_build(QsStore *store, const void *batch, size_t len, QsStore **second, Qc
 		status = qs_copy(store, *second, err);
 
 	/* Rows that a start has staged make a checkpoint only together with the batch. */
-	return status == QC_OK ? qs_apply(*second, batch, len, err) : status;
+	return status == QC_OK && len > 0 ? qs_apply(*second, batch, len, err) : status;
 }
 
 /* The names of the stores have changed halfway. Only a start can tell which one counts. */
@@ -124,31 +125,23 @@ divert_publish(QcError *err)
 	return QC_OK;
 }
 
-bool
-qlog_divert_begin(QlogWorker *worker, QsStore **store, const void *batch, size_t len)
+QcStatus
+qlog_divert_copy(QlogWorker *worker, QsStore **store, const void *batch, size_t len, QcError *err)
 {
-	static int64 retry_at;
 	QsStore    *second = NULL;
-	QcError		err;
 	QcStatus	status;
 
-	if (pg_atomic_read_u32(&qlog_shared->store_frozen) != 0 && qlog_monotonic() < retry_at)
-		return false;
-	qc_error_clear(&err);
 	qlog_worker_state(worker, "copying the checkpoint");
-	status = divert_build(*store, batch, len, &second, &err);
+	status = divert_build(*store, batch, len, &second, err);
 	QLOG_STOP("divert-before-publish");
 	if (status == QC_OK)
-		status = divert_publish(&err);
+		status = divert_publish(err);
 	if (status != QC_OK)
 	{
 		if (second != NULL)
 			qs_close(second);
 		(void) qc_subtree_remove(qlog_io(), UNFINISHED, NULL);
-		qlog_worker_error(worker, &err, "checkpoints wait for the end of a base backup");
-		pg_atomic_write_u32(&qlog_shared->store_frozen, 1);
-		retry_at = qlog_monotonic() + RETRY_US;
-		return false;
+		return status;
 	}
 	qs_close(*store);
 	*store = second;
@@ -158,7 +151,24 @@ qlog_divert_begin(QlogWorker *worker, QsStore **store, const void *batch, size_t
 	qlog_lock_state();
 	qlog_state->snapshot_seq = qc_low_water(qlog_state);
 	qlog_unlock_state();
-	return true;
+	return QC_OK;
+}
+
+bool
+qlog_divert_begin(QlogWorker *worker, QsStore **store, const void *batch, size_t len)
+{
+	static int64 retry_at;
+	QcError		err;
+
+	if (pg_atomic_read_u32(&qlog_shared->store_frozen) != 0 && qlog_monotonic() < retry_at)
+		return false;
+	qc_error_clear(&err);
+	if (qlog_divert_copy(worker, store, batch, len, &err) == QC_OK)
+		return true;
+	qlog_worker_error(worker, &err, "checkpoints wait for the end of a base backup");
+	pg_atomic_write_u32(&qlog_shared->store_frozen, 1);
+	retry_at = qlog_monotonic() + RETRY_US;
+	return false;
 }
 
 /* Move both files of the second store over those of the first. The caller keeps base backups out. */
@@ -197,6 +207,9 @@ qlog_divert_end(QlogWorker *worker)
 	status = divert_replace(&err);
 	if (status == QC_OK)
 	{
+		/* Idle sessions that have read the old file would keep its space. */
+		qlog_inval_note(QLOG_ALL_LOGS, 0);
+		qlog_inval_wake();
 		qlog_snapshot_start();
 		status = divert_discard(&err);
 	}

@@ -8,7 +8,7 @@
  * Afterwards that file replaces the frozen one.
  *
  * Until then the frozen store holds the low-water mark and the stash back, as if it were the only one.
- * A start is therefore right from either.
+ * A start is therefore right from either. renew.c takes the same steps to get a new file.
  *
  * Only the checkpointer calls these functions, holding no lock.
  */
@@ -20,10 +20,12 @@
 #include "pg/shared/shmem.h"
 
 /*
- * Copy *store, add a whole batch, and make the copy the store of all processes. If that fails, as on a
- * disk without room for it, nothing changes: the error is shown in the worker's row,
- * QlogShared.store_frozen is set, and the result is false.
+ * Copy *store, add a whole batch unless `len` is 0, and make the copy the store of all processes. If that fails,
+ * as on a disk without room for it, nothing changes.
  */
+extern QcStatus qlog_divert_copy(QlogWorker *worker, QsStore **store, const void *batch, size_t len, QcError *err);
+
+/* The same for a base backup. After a failure, the error is shown in the worker's row, QlogShared.store_frozen is set, and the result is false. */
 extern bool qlog_divert_begin(QlogWorker *worker, QsStore **store, const void *batch, size_t len);
 
 /* If checkpoints are diverted and no base backup runs, put their store in place. Open handles stay valid. */
