@@ -295,6 +295,13 @@ foreach my $round (1 .. $rounds)
 {
 	my $twins = "select * from $MESSAGES where queue like 'twin %'";
 
+	# The second half of the cuts meets the default settings.
+	if ($round == 1 + int($rounds / 2))
+	{
+		$node->reset_settings;
+		configure();
+		$node->restart;
+	}
 	is(join("\n", round($round, 1)), '', "cut $round: every acknowledged commit is there, and nothing that was rolled back");
 	is($node->sql("(table twin except all $twins) union all ($twins except all table twin)"), '', "cut $round: rows and messages agree");
 	is($node->sql(q{select count(*) from qlog_messages where payload->>1 <> padding((payload->>0)::bigint, length(payload->>1) / 32)}),

@@ -140,6 +140,22 @@ sub default_memory
 	return;
 }
 
+# From its next start on, this server has the default wal_level and qlog's default settings. Returns the server.
+# What stays: the layout, the patience of qlog.recovery_wait, and qlog.disk_high_pct, because tests run on a disk that is nearly full.
+sub reset_settings
+{
+	my ($self) = @_;
+	my $file = $self->data_dir . '/postgresql.conf';
+	my $conf = slurp_file($file);
+
+	return $self if $ENV{QLOG_SLEEP};
+	$conf =~ s/^qlog\.(?!shards|directory_layout|recovery_wait|disk_high_pct).*\n//mg;
+	$conf =~ s/^(?:wal_level = minimal|max_wal_senders = 0)\n//mg;
+	truncate $file, 0 or die "$file: $!";
+	append_to_file($file, $conf);
+	return $self;
+}
+
 # As in the base class, and lock files that name a process which is gone or a zombie are removed
 # first.
 sub start

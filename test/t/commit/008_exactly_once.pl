@@ -1,5 +1,5 @@
 # Exactly once with tables: concurrent producers and consumers under random kills of backends and of the whole server,
-# and a storm of CHECKPOINTs; then tables and queue are compared.
+# and a storm of CHECKPOINTs; then tables and queue are compared. The last two rounds have the default settings.
 
 use strict;
 use warnings;
@@ -96,6 +96,7 @@ foreach my $round (1 .. 4)
 	}
 	$node->kill9_everything;
 	eval { $_->{handle}->finish } foreach grep { $_ } values %running;
+	$node->reset_settings if $round == 2;
 	$node->start;
 	note "round $round: " . $node->sql('select count(*) from sent') . ' sent, ' . $node->sql('select count(*) from done') . ' done';
 }

@@ -3,6 +3,7 @@
 # work, changes of partition_concurrency, twins of a dedup id, unique and replacing pushes, savepoints, rollbacks, kills, restarts and promotions, in log files of 1 MB. One statement runs at a time, so
 # the model is exact, and the same seed makes the same statements again, unless a slow statement misses its moment (do_outlive, do_fall_due).
 # Where the model says that a statement waits for a lock, it must run into lock_timeout. Any other wait fails the test.
+# The second half of the run has the default settings.
 #
 # QLOG_SEED replays a run; QLOG_SECONDS makes it last so long instead of 2,400 steps.
 
@@ -1052,6 +1053,20 @@ sub put_to_sleep
 	return value($client, "select objects from qlog_stat_memory where kind = 'sleeping_partition'");
 }
 
+# With the default settings retention runs. The model seeks back to finished messages, so the queues keep these.
+my $has_defaults = 0;
+
+sub restart_with_defaults
+{
+	rollback($_) foreach grep { $_->{tx} } @clients;
+	$node->sql("select queue_set('$_', 'consumed_retention', '30 days')") foreach values %name;
+	$_->reset_settings foreach $node, $standby;
+	$standby->restart;
+	do_restart();
+	$has_defaults = 1;
+	return;
+}
+
 while ($seconds ? time < $end : $steps < sized(1200, 2400))
 {
 	my ($client, $operation, $queue) = (pick(@clients), pick(@operations), pick(sort keys %models));
@@ -1062,6 +1077,7 @@ while ($seconds ? time < $end : $steps < sized(1200, 2400))
 	no strict 'refs';
 	&$operation($client, $queue);
 	await_dead() if grep { $_->{died} } values %models;
+	restart_with_defaults() if !$has_defaults && ($seconds ? time > $end - $seconds / 2 : $steps == sized(600, 1200));
 	next if $steps < $next_kill;
 	do_restart();
 	$next_kill = $steps + 200 + int rand 800;

@@ -37,6 +37,7 @@ my @required = (
 note "seed $seed";
 my $node = QlogLine::primary('first', 'autovacuum = off', 'archive_mode = off', 'log_statement = none', 'max_connections = 30', 'shared_buffers = 16MB');
 
+$node->reset_settings->restart;
 $node->sql("create extension pgmq; select queue_create('pulse'); $QlogStatements::setup");
 
 # A standby without which no COMMIT returns.
