@@ -11,7 +11,6 @@
 #   QLOG_PGMQ_SQL      the path of pgmq.sql
 #   QLOG_PGQUE_SQL     the path of PgQue's sql/pgque.sql
 #   QLOG_NODE          the program Node.js (node); pg-boss takes part from Node.js 22 on
-#   QLOG_OLD_PYTHON    the folder of an earlier Python package, to compare with
 #   QLOG_BROKERS       for the cases "brokers" and "producers", a PATH with nats-server 2.10 or later, rabbitmq-server,
 #                      epmd and redis-server (get_brokers.sh fetches them)
 #   MINUTES            the limit of the whole run (100)
@@ -23,7 +22,6 @@
 set -u
 [ -z "${QLOG_PGMQ_SQL:-}" ] || QLOG_PGMQ_SQL=$(realpath -e "$QLOG_PGMQ_SQL") || exit 1
 [ -z "${QLOG_PGQUE_SQL:-}" ] || QLOG_PGQUE_SQL=$(realpath -e "$QLOG_PGQUE_SQL") || exit 1
-[ -z "${QLOG_OLD_PYTHON:-}" ] || QLOG_OLD_PYTHON=$(realpath -e "$QLOG_OLD_PYTHON") || exit 1
 [ -z "${BENCH_DIR:-}" ] || BENCH_DIR=$(realpath -m "$BENCH_DIR")
 cd "$(dirname "${BASH_SOURCE[0]}")"
 . ../lib/common.sh
@@ -55,7 +53,6 @@ if [[ $cases == *worker* ]]; then
   npm install --silent --no-audit --ignore-scripts --install-links --prefix "$private" \
     pg@8 graphile-worker@0.17.3 bullmq@6.9.0 pg-boss@12.40.0 ioredis@5 "$top/src/clients/node" || exit 1
   [[ $cases != *steps* ]] || npm install --silent --no-audit --ignore-scripts --install-links --prefix "$private" @dbos-inc/dbos-sdk@5.3.0 || exit 1
-  [ -z "${QLOG_OLD_PYTHON:-}" ] || cp -r "$QLOG_OLD_PYTHON" "$private/old_python"
   chmod -R a+rX "$private"
 fi
 

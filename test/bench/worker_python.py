@@ -73,9 +73,7 @@ async def insert_and_commit_in_tasks(count):
 def qlog(system, job, handlers):
     import qlog_pg
 
-    if system == "old":
-        worker = qlog_pg.Worker("", "q0", lambda db, message: None, concurrency=handlers)
-    elif " types " in job:
+    if " types " in job:
         order, _, count = job.split()
         types = {f"q{n}": qlog_pg.Handler(lambda job: None, concurrency=4 if n % 10 == 5 else None) for n in reversed(range(int(count)))}
         worker = qlog_pg.Runner("", types, concurrency=handlers, fair=order == "fair")

@@ -19,7 +19,6 @@ from measure import LARGEST, NODE_PROGRAM, POOL, REPS, RESULTS, SECS, in_turns, 
 from systems import QLOG, has_redis, redis_server
 
 HERE = Path(__file__).parent
-OLD_PYTHON = HERE / "old_python"  # run.sh copies the package that QLOG_OLD_PYTHON names to this place
 CONNECTIONS = "SELECT count(*) - 1 FROM pg_stat_activity WHERE backend_type = 'client backend'"
 
 
@@ -30,8 +29,7 @@ def command(system: str, *arguments: object) -> list[str]:
 
 @contextmanager
 def worker(system: str, job: str, handlers: int) -> Iterator["subprocess.Popen[bytes]"]:
-    package = OLD_PYTHON if system == "old" else HERE / "python"
-    process = subprocess.Popen(command(system, job, handlers), env={**os.environ, "PYTHONPATH": str(package)}, stdout=subprocess.DEVNULL)
+    process = subprocess.Popen(command(system, job, handlers), env={**os.environ, "PYTHONPATH": str(HERE / "python")}, stdout=subprocess.DEVNULL)
     try:
         yield process
         if process.poll() is not None:
@@ -88,7 +86,7 @@ def no_backlog(system: str, size: int) -> Iterator[Callable[[], int]]:
 Backlog = Callable[..., AbstractContextManager[Callable[[], int]]]
 NODE: dict[str, Backlog] = {"qlog": qlog_backlog, "graphile": graphile_backlog, "graphile, batching": graphile_backlog, "bullmq": redis_backlog,
                             "pg-boss": boss_backlog}
-PYTHON: dict[str, Backlog] = {"threads": qlog_backlog, "asyncio": qlog_backlog, "old": qlog_backlog, "celery": redis_backlog,
+PYTHON: dict[str, Backlog] = {"threads": qlog_backlog, "asyncio": qlog_backlog, "celery": redis_backlog,
                               "loop": no_backlog, "asyncio loop": no_backlog}
 
 
@@ -111,7 +109,7 @@ def node_version() -> str:
 
 def compare(name: str, job: str, handlers: int, guesses: dict[str, int], **options: int) -> None:
     """Take turns among the systems that are to be had. The size of each backlog follows from a guess of the rate."""
-    missing = {"bullmq": not has_redis(), "celery": not (has_redis() and find_spec("celery") and find_spec("redis")), "old": not OLD_PYTHON.exists(),
+    missing = {"bullmq": not has_redis(), "celery": not (has_redis() and find_spec("celery") and find_spec("redis")),
                "pg-boss": "pg-boss" in guesses and int(node_version().split(".")[0]) < 22}
     in_turns(name, {system: partial(rate, name, system, job, handlers, (SECS + 2) * guess, **options)
                     for system, guess in guesses.items() if not missing.get(system)})
@@ -152,7 +150,7 @@ def case_worker_keys() -> None:
 
 def case_python_workers() -> None:
     """jobs a second in Python beside Celery"""
-    compare("job: Python", "nothing", 24, {"threads": 40000, "asyncio": 40000, "old": 2000, "celery": 2000})
+    compare("job: Python", "nothing", 24, {"threads": 40000, "asyncio": 40000, "celery": 2000})
 
 
 def case_python_rows() -> None:
