@@ -84,6 +84,29 @@ test_closed_and_active_file(void)
 	reclaiming_end();
 }
 
+/* The entries of the system log have the texts of errors. */
+static void
+test_system_log(void)
+{
+	const QcLog *log;
+	uint64_t	file;
+
+	begin_reclaimed();
+	log = qc_log_by_id(run.st, 0);
+	file = log->file;
+	CHECK(log->tail > QC_FILE_HEADER_SIZE);
+	pass_after(11 * HOUR);
+	CHECK_U64(log->file, file);
+	pass_after(HOUR);
+	pass_after(5 * SECOND);
+	CHECK_U64(reclaiming_size(0, file, "qlog"), GONE);
+
+	/* An empty file is never overdue. */
+	pass_after(30 * RECLAIMING_DAY);
+	CHECK_U64(log->file, file + 1);
+	reclaiming_end();
+}
+
 static void
 test_at_once(void)
 {
@@ -180,7 +203,7 @@ test_turns(void)
 	for (int i = 0; i < 2; i++)
 	{
 		pass_after(5 * SECOND);
-		CHECK_U64(rec.report.sealed, 1);
+		CHECK_U64(rec.report.sealed, i == 0 ? 2 : 1);	/* the system log waits for no turn */
 		CHECK_U64(rec.report.rewritten, 1);
 	}
 	reclaiming_end();
@@ -222,6 +245,7 @@ bytes_of_a_stream(int64_t timeout_us)
 	rec.r.still_us = 30 * SECOND;
 	rec.r.timeout_us = timeout_us;
 	pass_after(30 * RECLAIMING_DAY);
+	pass_after(SECOND);			/* which deletes the overdue file of the system log */
 	io = *hand.io;
 	io.write = counted_write;
 	run.cache.files->io = &io;
@@ -251,6 +275,7 @@ int
 main(void)
 {
 	UNIT_RUN(test_closed_and_active_file);
+	UNIT_RUN(test_system_log);
 	UNIT_RUN(test_at_once);
 	UNIT_RUN(test_never_sealed);
 	UNIT_RUN(test_restarts);

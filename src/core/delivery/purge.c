@@ -188,6 +188,36 @@ qc_purge_may_stay_stale(const QcState *st, const QcPartition *partition)
 	return has_dormant;
 }
 
+bool
+qc_purge_follow_slice(QcState *st, QcPurgeWalk *walk)
+{
+	qc_assert_exclusive(st);
+	for (uint32_t visited = 0; visited < QC_WALK_SLICE; visited++)
+	{
+		QcQueue    *queue = qc_queue_after(st, walk->queue);
+		QcPartition *partition;
+		uint32_t	flights = 0;
+
+		if (queue == NULL)
+			return false;
+		partition = queue->purges == 0 || queue->state == QC_QUEUE_DEAD ? NULL : qc_resident_after(st, queue, walk->partition);
+		if (partition == NULL)
+		{
+			*walk = (QcPurgeWalk) {.queue = queue->id};
+			continue;
+		}
+		walk->partition = partition->id;
+		if (!qc_partition_stale(st, partition))
+			continue;
+		for (QcRef ref = partition->cursors; ref != 0; ref = QC_AT(st, QcCursor, ref)->next, visited++)
+			flights += QC_AT(st, QcCursor, ref)->nflights;
+		visited += flights;
+		if (flights > 0 && !qc_purge_may_stay_stale(st, partition))
+			qc_partition_follow_purge(st, partition);
+	}
+	return true;
+}
+
 void
 qc_purge_sift(QcState *st, QcPartition *partition)
 {

@@ -56,6 +56,19 @@ extern bool qc_purge_keeps_all(const QcState *st, const QcCursor *cursor);
 /* Is the partition stale, with a few dormant flights and nothing to free? Touching it would only cause a row to be stored. */
 extern bool qc_purge_may_stay_stale(const QcState *st, const QcPartition *partition);
 
+/* The ids of the last queue that qc_purge_follow_slice has finished, and of the last partition of the next; zero at first. */
+typedef struct QcPurgeWalk
+{
+	uint64_t	queue;
+	uint64_t	partition;
+} QcPurgeWalk;
+
+/*
+ * Touch a slice of the stale partitions that have flights to lose, and return true if there are more. This is
+ * for a standby, where neither pops nor retention reach them. Needs the exclusive state lock.
+ */
+extern bool qc_purge_follow_slice(QcState *st, QcPurgeWalk *walk);
+
 /* Sift the flights of those cursors of the partition in which the purge under way frees nothing ahead (dormant.h). */
 extern void qc_purge_sift(QcState *st, QcPartition *partition);
 

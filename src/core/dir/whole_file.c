@@ -71,6 +71,13 @@ qc_dir_write_file(const QcIo *io, const char *path, const void *bytes, size_t le
 	qc_assert(strlen(path) + sizeof(".tmp") <= sizeof(tmp));
 	(void) snprintf(tmp, sizeof(tmp), "%s.tmp", path);
 	status = qc_dir_write_new(io, tmp, bytes, len, err);
+
+	/*
+	 * The part that was written has taken the last free blocks, which the work that frees space
+	 * needs.
+	 */
+	if (status == QC_NOSPACE)
+		(void) io->unlink(io->context, tmp);
 	return status == QC_OK ? qc_dir_rename(io, tmp, path, err) : status;
 }
 

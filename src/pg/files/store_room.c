@@ -13,6 +13,7 @@
 
 #include "pg/base/platform.h"
 #include "pg/base/settings.h"
+#include "pg/files/devices.h"
 #include "pg/files/sleepers.h"
 #include "pg/shared/shmem.h"
 
@@ -42,6 +43,27 @@ room_needed(uint64 size)
 	return qlog_disk_reserve == 0 || size < from_reserve ? 0 : size - from_reserve;
 }
 
+static void
+room_path(char path[MAXPGPATH])
+{
+	qlog_store_path(path);
+	strlcat(path, "/data.mdb", MAXPGPATH);
+}
+
+uint64
+qlog_store_room_on(const char *directory)
+{
+	char		path[MAXPGPATH];
+	struct stat st;
+
+	if (pg_atomic_read_u64(&qlog_shared->store_allocated) == 0)
+		return 0;
+	room_path(path);
+	if (stat(path, &st) != 0 || st.st_dev != qlog_disk_device(directory))
+		return 0;
+	return (uint64) Max((int64) st.st_blocks * 512 - (int64) st.st_size, 0);
+}
+
 /* Take the disk lock, and open and measure the file. Returns false, without the lock, if no room can be kept in it. */
 static bool
 room_open(StoreFile *file)
@@ -50,8 +72,7 @@ room_open(StoreFile *file)
 	struct stat st;
 	struct statvfs disk;
 
-	qlog_store_path(path);
-	strlcat(path, "/data.mdb", sizeof(path));
+	room_path(path);
 	if (qlog_copies_on_write(path) || (file->fd = BasicOpenFile(path, O_RDWR | O_NOFOLLOW | PG_BINARY)) < 0)
 		return false;
 	LWLockAcquire(&qlog_shared->disk_lock, LW_EXCLUSIVE);
@@ -132,19 +153,25 @@ qlog_store_room_claimed(void)
 }
 
 /*
- * Return the most blocks that the file may have, in bytes, if it only takes what nobody will miss. The room for copies
- * never exceeds the space that stays free, and never fills the disk beyond the limit at which pushes resume.
+ * Return the most blocks that the file may have, in bytes. The room for copies never exceeds the space that stays
+ * free. It does not count towards qlog.disk_high_pct, so it also leaves half of the space above that limit.
  */
 static uint64
 room_affordable(const StoreFile *file)
 {
-	uint64		ahead = file->blocks - file->length;
-	uint64		spare = file->disk_avail > ahead ? (file->disk_avail - ahead) / 2 : 0;
-	uint64		limit = (file->disk_used + file->disk_avail) / 100 * (uint64) Min(qlog_disk_low_pct, qlog_disk_high_pct);
+	uint64		ahead = (file->blocks - file->length + file->disk_avail) / 2;
 
 	if (qlog_disk_high_pct < 100)
-		spare = Min(spare, limit > file->disk_used ? limit - file->disk_used : 0);
-	return file->blocks + spare;
+		ahead = Min(ahead, (file->disk_used + file->disk_avail) / 100 * (uint64) (100 - qlog_disk_high_pct) / 2);
+	return Max(file->blocks, file->length + ahead);
+}
+
+/* Free the blocks beyond the end of the file, by truncating it to its own length. Only the checkpointer lengthens it. */
+static void
+room_trim(const StoreFile *file)
+{
+	if (ftruncate(file->fd, (off_t) file->length) == 0)
+		pg_atomic_write_u64(&qlog_shared->store_allocated, 0);
 }
 
 void
@@ -152,18 +179,17 @@ qlog_store_room_keep(uint64 used, uint64 fulfilled, bool may_grow)
 {
 	uint64		claimed = pg_atomic_sub_fetch_u64(&qlog_shared->store_claimed, (int64) fulfilled);
 	uint64		base = used + Min(used, COPIES_MAX);
-	uint64		allocated = pg_atomic_read_u64(&qlog_shared->store_allocated);
 	uint64		needed = room_needed(base + claimed);
+	uint64		allocated = pg_atomic_read_u64(&qlog_shared->store_allocated);
 	StoreFile	file;
 
 	/* After a bulk load or the drop of a large queue, much of the room is of no use. */
-	if (allocated > 2 * (base + claimed) + (uint64) qlog_disk_reserve * MB)
+	bool		has_surplus = allocated > needed + needed / 4 + MB;
+
+	if ((has_surplus || needed > Max(allocated, used)) && room_open(&file))
 	{
-		qlog_store_room_release();
-		allocated = 0;
-	}
-	if (needed > Max(allocated, used) && room_open(&file))
-	{
+		if (has_surplus)
+			room_trim(&file);
 		(void) room_allocate(&file, Min(room_with_margin(needed), may_grow ? room_affordable(&file) : file.blocks));
 		room_close(&file);
 		allocated = pg_atomic_read_u64(&qlog_shared->store_allocated);
@@ -182,10 +208,7 @@ qlog_store_room_release(void)
 
 	if (!room_open(&file))
 		return;
-
-	/* Only this process lengthens the file. Truncating it to its own length frees the blocks beyond. */
-	if (ftruncate(file.fd, (off_t) file.length) == 0)
-		pg_atomic_write_u64(&qlog_shared->store_allocated, 0);
+	room_trim(&file);
 	room_close(&file);
 }
 

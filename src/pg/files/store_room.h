@@ -11,7 +11,7 @@
  * room for the copies, as far as the disk can spare it. A small store needs neither, and takes no extra space.
  *
  * Nothing is allocated if qlog.disk_reserve is 0, or on a file system where allocated blocks are no promise.
- * All functions may take the disk lock, and never raise.
+ * The functions may take the disk lock, and never raise.
  */
 #ifndef QLOG_FILES_STORE_ROOM_H
 #define QLOG_FILES_STORE_ROOM_H
@@ -22,6 +22,9 @@
 
 /* Claim room for the rows that this plan adds. Returns false if the disk has none. */
 extern bool qlog_store_room_claim(const QcPlan *plan);
+
+/* Return the bytes of this room that lie on the file system of a directory. Takes no lock. */
+extern uint64 qlog_store_room_on(const char *directory);
 
 /* The rest is for the checkpointer. Return the bytes that are claimed. It asks before it dumps the rows. */
 extern uint64 qlog_store_room_claimed(void);
