@@ -70,7 +70,7 @@ def test_the_error_of_a_transaction_is_not_retried(shop: Shop) -> None:
 
 
 def test_a_transaction_in_another_database_is_refused(shop: Shop) -> None:
-    other = "pooled" if ADMIN["dbname"] == "released" else "released"
+    other = "pooled" if ADMIN["dbname"] == "direct" else "direct"
     with pytest.raises(ValueError, match="not in the database of broker_url"), psycopg.connect(dbname=other) as db, send_through(db):
         shop.send("note", "astray")
 

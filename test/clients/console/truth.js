@@ -108,7 +108,7 @@ run({
     await shows(page.getByRole('dialog').getByRole('button'), 'Go back / Cancel the flow');
   },
 
-  async 'a handler is failing until a job succeeds, and comes before the idle ones'(at) {
+  async 'a handler is failing until a job succeeds, and comes before the idle ones'() {
     await sql('CREATE FUNCTION public.divide(p jsonb) RETURNS int RETURN 1 / p::int');
     atEnd(() => sql('DROP FUNCTION public.divide'));
 
