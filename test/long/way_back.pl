@@ -53,14 +53,11 @@ $primary->sql(q{create extension pgmq; select pgmq.create('reads'); select queue
 	select queue_create('ids', '{"dedup_window": "1 d"}')});
 my $contents = work_contents($primary);
 
-# The extension has the version of the last release, so today's library gets its new function by hand.
 sub refuse_jobs
 {
 	return $primary->sql(q{
-		create function pg_temp.back_off(bigint, uuid[], interval, text, boolean) returns bigint
-			language c as 'qlog', 'queue_back_off';
-		select pg_temp.back_off(min(lease_id), null, '1 h', '503', true) from queue_pop('fair', 3);
-		select pg_temp.back_off(min(lease_id), null, '1 day', '429', false) from queue_pop('fair', 3);
+		select queue_back_off(min(lease_id), null, '1 h', '503', true) from queue_pop('fair', 3);
+		select queue_back_off(min(lease_id), null, '1 day', '429', false) from queue_pop('fair', 3);
 		select queue_resume('fair')});
 }
 
@@ -74,7 +71,7 @@ sub make_choices
 	$primary->sql("select queue_fail(min(lease_id), null, '$_', 'it has failed') from queue_pop('fair', 10) having count(*) > 0")
 	  foreach qw(55P03 53100 40001 22012);
 	$primary->sql(q{select count(*) from pgmq.read('reads', 0, 5); select pg_sleep(0.05)}) foreach 1 .. 5;
-	refuse_jobs() unless $primary->{_install_path};
+	refuse_jobs();
 	is($primary->sql(q{select depth from qlog_stat_queues where queue = 'ids'}), 2000 * $turn, 'the earlier dedup ids are known');
 	return;
 }

@@ -73,6 +73,7 @@ install_release
 store_surfaces
 test/stored/make.sh "$release" "$pg_bindir"
 test/lint/formats.pl --record "$release" >"test/stored/$release.formats"
+rm -f "test/stored/$previous.formats"
 store_scripts
 replace_archives
 add_tests
