@@ -26,6 +26,7 @@ END { local $?; $_->kill_kill(grace => 1) foreach @workers; }
 
 my $node = my $primary = QlogNode->started('primary', init => { allows_streaming => 1 },
 	conf => [ 'max_connections = 50', 'hot_standby_feedback = on', 'max_standby_streaming_delay = 0' ]);
+$primary->reset_settings->restart;
 $primary->sql(q{
 	create extension qlog_jobs;
 	create table flow (flow uuid, is_doomed boolean);

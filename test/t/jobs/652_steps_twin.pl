@@ -28,6 +28,7 @@ END { local $?; $_->kill_kill(grace => 1) foreach values %workers; }
 
 # A mark is a value that no other run of a step, and no other sending of an event, has.
 my $node = my $primary = QlogNode->started('primary', init => { allows_streaming => 1 }, conf => ['max_connections = 50']);
+$primary->reset_settings->restart;
 $primary->sql(q{
 	create extension qlog_jobs;
 	create sequence marks;
