@@ -359,7 +359,7 @@ rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse
 
 		$rule{$1} = 1 if $line =~ /^### ([A-Z]\d+) /;
 		my ($tests) = $line =~ /^Tests: (.+)/ or return;
-		while ($tests =~ /\b(unit|fuzz|tap|regress|isolation|lint)\b|`(\w+)`|simulator|model/g)
+		while ($tests =~ /\b(unit|fuzz|tap|long|regress|isolation|lint)\b|`(\w+)`|simulator|model/g)
 		{
 			my ($word, $name) = ($1, $2);
 

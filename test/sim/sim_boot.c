@@ -196,6 +196,15 @@ progress(void *context, const char *phase, uint64_t done, uint64_t total)
 	return true;
 }
 
+static void
+given_up(void *context, uint64_t partition, uint64_t first, uint64_t end)
+{
+	SimServer  *server = context;
+
+	(void) partition;
+	server->world->given_messages += end - first;
+}
+
 void
 sim_stranger(SimProc *p, bool wait)
 {
@@ -311,13 +320,14 @@ run_recovery(SimServer *server)
 			.segment_size = w->config.segment, .stash = &p->io,
 			.timeline = SIM_TIMELINE, .redo_end = server->redo_end,
 			.copied = server->identity.copied, .from_backup = w->from_backup,
-			.low_water = low_water, .snapshot = snapshot, .now = w->now, .monotonic = w->monotonic,
+			.give_up_seq = w->give_up_seq, .low_water = low_water, .snapshot = snapshot, .now = w->now, .monotonic = w->monotonic,
 			.hooks =
 			{
-			server, in_history, xid_committed, new_epoch, draw, .progress = progress
+			server, in_history, xid_committed, new_epoch, draw, .progress = progress, .given_up = given_up
 			}
 		};
 		status = qc_recover(&server->recover, &p->err);
+		w->given_seq = server->recover.given_seq;
 	}
 	return status;
 }

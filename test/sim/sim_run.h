@@ -55,6 +55,9 @@ typedef enum SimDamage
 /* Damage to a directory after some work. */
 extern bool sim_damage(SimWorld *world, SimDamage kind);
 
+/* sim_sector.c: a zeroed sector is mended from the WAL, or given up by one salvage. */
+extern bool sim_zeroed_sector(SimWorld *w);
+
 /* sim_index.c: rounds in which files pile up, are merged and go, each ended by a crash. */
 extern bool sim_prune_life(SimWorld *w);
 

@@ -119,6 +119,29 @@ ordered(SimConfig *c)
 	c->checkpoint = 100000;
 }
 
+/* Most of the logs lies above the mark. */
+static void
+unchecked(SimConfig *c)
+{
+	c->checkpoint = 100000;
+}
+
+static void
+unchecked_groups(SimConfig *c)
+{
+	groups(c);
+	unchecked(c);
+}
+
+/* ... and the WAL has all pushes and answers since. */
+static void
+unchecked_carried(SimConfig *c)
+{
+	carry_all(c);
+	unchecked(c);
+	c->pg_checkpoint = 100000;
+}
+
 /* What stands where, and what was cancelled, cannot be told when a part of the logs is lost. */
 static void
 no_groups(SimConfig *c)
@@ -369,6 +392,13 @@ run_damage(SimWorld *world, const SimScenario *scenario)
 	return sim_damage(world, (SimDamage) scenario->kind);
 }
 
+static bool
+run_sector(SimWorld *world, const SimScenario *scenario)
+{
+	(void) scenario;
+	return sim_zeroed_sector(world);
+}
+
 const SimScenario sim_scenarios[] = {
 	{"life", "work and crashes", 20, NULL, run_life, 0},
 	{"life-queue-only", "... decided by the logs", 12, queue_only, run_life, 0},
@@ -413,6 +443,9 @@ const SimScenario sim_scenarios[] = {
 	{"damage-queue", "a byte of a queue's log flipped", 10, no_groups, run_damage, SIM_DAMAGE_QUEUE},
 	{"damage-system", "a byte of the system log flipped", 10, no_groups, run_damage, SIM_DAMAGE_SYSTEM},
 	{"damage-only", "a byte of the only queue's log flipped", 10, no_groups, run_damage, SIM_DAMAGE_ONLY},
+	{"damage-sector", "a sector of a log zeroed", 20, unchecked, run_sector, 0},
+	{"damage-sector-groups", "... among seeks and purges", 20, unchecked_groups, run_sector, 0},
+	{"damage-sector-carried", "... whose entries the WAL has", 20, unchecked_carried, run_sector, 0},
 	{"damage-directory", "a log directory missing", 10, no_groups, run_damage, SIM_DAMAGE_DIRECTORY},
 	{"damage-file", "a log file missing", 10, no_groups, run_damage, SIM_DAMAGE_FILE},
 	{"damage-swap", "two log directories swapped", 10, NULL, run_damage, SIM_DAMAGE_SWAP},

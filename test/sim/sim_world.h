@@ -121,6 +121,9 @@ typedef struct SimWorld
 	bool		lossy;			/* a copy, see SimView */
 	bool		from_backup;	/* its directory was copied while a server ran */
 	bool		allow_damage;	/* recovery may refuse, queues may be out of service */
+	uint64_t	give_up_seq;	/* the salvage that is granted, or 0 */
+	uint64_t	given_seq;		/* the one that the last start has proposed or carried out, or 0 */
+	uint64_t	given_messages; /* that starts have reported as given up */
 	bool		spoiled;		/* files of dedup ids may be reported as damaged */
 	uint64_t	sweep_step;		/* a sweep looks at this step only, 0 = at every one */
 	uint64_t	failed_step;	/* ... and found the fault there */

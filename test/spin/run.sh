@@ -299,6 +299,10 @@ small dump_cut 5 "variant 5 is caught: the newest seq is read after the notes"
 small ragged 0 "correct model"
 small ragged 1 "variant 1 is caught: a copy keeps its logs behind an epoch of its WAL"
 small ragged 2 "variant 2 is caught: a copy restores the retention of a local queue"
+small rescue 0 "correct model"
+small rescue 1 "variant 1 is caught: the logs are cut before the rescued entries are synced"
+small rescue 2 "variant 2 is caught: the rescued entries go before the logs are synced"
+small rescue 3 "variant 3 is caught: a hole among the restored entries counts as damage"
 
 echo "1..$count"
 [ $failed -eq 0 ]

@@ -20,7 +20,7 @@ expect_given(int i, uint64_t partition, uint64_t first, uint64_t end)
 	CHECK_U64(server.given[i].end, end);
 }
 
-/* The start is refused, says that entries from seq on would have to be given up, and changes nothing. */
+/* The start is refused, says that so many entries from seq on would have to be given up, and changes nothing. */
 static void
 expect_refused(const RunOptions *opts, uint64_t seq, uint64_t entries)
 {
@@ -61,18 +61,16 @@ test_damaged_system_log(void)
 	uint64_t	position = damaged_system_log();
 
 	run_refused(&hand, &server, NULL, QC_DAMAGED, "qlog/q0/r00000001.qlog", position);
-	expect_refused(NULL, 7, 4);
-	CHECK_U64(server.ngiven, 2);
-	expect_given(0, 101, 6, 9);
-	expect_given(1, 102, 2, 3);
+	expect_refused(NULL, 7, 1);
+	CHECK_U64(server.ngiven, 0);
 
 	/* another place than the one that was named */
 	opts.give_up_seq = 8;
-	expect_refused(&opts, 7, 4);
+	expect_refused(&opts, 7, 1);
 	hand_end(&hand);
 }
 
-/* Granted: the state is that before the entry, what stood behind it is kept, and the next start needs no grant. */
+/* Granted: only that entry is lost, the old bytes are kept, and the next start needs no grant. */
 static void
 test_granted(void)
 {
@@ -84,15 +82,15 @@ test_granted(void)
 		CHECK(!run.r.refused);
 		CHECK_U64(run.r.end, 7);
 		CHECK_U64(run.r.given_seq, 7);
-		CHECK_U64(run.r.given_entries, 4);
-		CHECK_U64(server.ngiven, 2);
+		CHECK_U64(run.r.given_entries, 1);
+		CHECK_U64(server.ngiven, 0);
 		CHECK_U64(server.nepochs, 1);
-		CHECK_U64(server.first_seq, 7);
+		CHECK_U64(server.first_seq, 11);
 		CHECK_U64(run.r.damaged_queues, 0);
-		expect_positions(&run, 1, 6, 6);
-		expect_positions(&run, 2, 2, 2);
-		expect_readable(&run, 1, 0, 6);
-		expect_readable(&run, 2, 0, 2);
+		expect_positions(&run, 1, 9, 9);
+		expect_positions(&run, 2, 3, 3);
+		expect_readable(&run, 1, 0, 9);
+		expect_readable(&run, 2, 0, 3);
 		CHECK(hand_size(&hand, "qlog/q0/r00000001.qlog.cut.7") != UINT64_MAX);
 		CHECK(hand_size(&hand, "qlog/q1/r00000001.qlog.cut.7") != UINT64_MAX);
 		CHECK(hand_size(&hand, "qlog/q2/r00000001.qlog.cut.7") != UINT64_MAX);
@@ -140,8 +138,8 @@ test_granted_and_cut_short(void)
 		}
 		if (CHECK_U64(status, QC_OK))
 		{
-			expect_positions(&run, 1, 6, 6);
-			expect_readable(&run, 2, 0, 2);
+			expect_positions(&run, 1, 9, 9);
+			expect_readable(&run, 2, 0, 3);
 		}
 		fixture_end();
 	}
@@ -163,12 +161,11 @@ test_end_is_missing(void)
 	(void) hand_solo(&hand, 2, 8, 102, 2, 1);
 	CHECK_U64(qc_files_get(&hand.files, 1, 1, true, &handle, &run.err), QC_OK);
 	CHECK_U64(hand.io->truncate(hand.io->context, handle, tail), 0);
-	expect_refused(NULL, 7, 2);
-	CHECK_U64(server.ngiven, 1);
-	expect_given(0, 102, 2, 3);
+	expect_refused(NULL, 7, 1);
+	CHECK_U64(server.ngiven, 0);
 	if (run_ok(&run, &hand, &server, &opts))
 	{
-		expect_positions(&run, 2, 2, 2);
+		expect_positions(&run, 2, 3, 3);
 		expect_readable(&run, 1, 0, 6);
 		expect_stable(NULL);
 	}
@@ -185,22 +182,21 @@ test_cannot_be_applied(void)
 	put_four();
 	(void) hand_solo(&hand, 1, 7, 101, 3, 1);
 	(void) hand_solo(&hand, 2, 8, 102, 2, 1);
-	expect_refused(NULL, 7, 2);
-	CHECK_U64(server.ngiven, 2);
+	expect_refused(NULL, 7, 1);
+	CHECK_U64(server.ngiven, 1);
 	expect_given(0, 101, 3, 4);
-	expect_given(1, 102, 2, 3);
 	if (run_ok(&run, &hand, &server, &opts))
 	{
 		expect_positions(&run, 1, 6, 6);
-		expect_positions(&run, 2, 2, 2);
+		expect_positions(&run, 2, 3, 3);
 		expect_stable(NULL);
 	}
 	fixture_end();
 }
 
-/* That a joint entry in front was confirmed stands in what is given up: its fate is asked for all the same. */
+/* That a joint entry in front was confirmed stands behind the damage: its fate is asked for all the same. */
 static void
-test_confirm_is_given_up(void)
+test_confirm_behind_damage(void)
 {
 	QcConfirm	confirm = {.seq = 9, .timeline = 1, .lsn = 900};
 	uint64_t	position;
@@ -223,12 +219,11 @@ test_confirm_is_given_up(void)
 		CHECK_U64(sim_disk_flip(hand.disk, "qlog/q0/r00000001.qlog", position + 55, 4), 0);
 		if (committed)
 			server_commits(&server, 70);
-		expect_refused(NULL, 4, 2);
+		expect_refused(NULL, 4, 1);
 		if (run_ok(&run, &hand, &server, &opts))
 		{
 			CHECK_U64(server.nasked, 1);
 			CHECK_U64(run.r.committed, committed);
-			CHECK_U64(run.st->confirmed_seq, 3);
 			if (committed)
 				expect_readable(&run, 1, 0, 2);
 			else
@@ -238,7 +233,7 @@ test_confirm_is_given_up(void)
 	}
 }
 
-/* Joint work behind it that the WAL carries comes back; what the WAL only refers to is given up with the rest. */
+/* Joint work behind it comes back, whether the WAL carries it or only refers to it. */
 static void
 test_stash_comes_back(void)
 {
@@ -261,20 +256,20 @@ test_stash_comes_back(void)
 	server_commits(&server, 70);
 	server_commits(&server, 71);
 	CHECK_U64(sim_disk_flip(hand.disk, "qlog/q1/r00000001.qlog", position, 255), 0);
-	expect_refused(&opts, 3, 3);
+	expect_refused(&opts, 3, 1);
 
-	/* Of the messages that can be read, only the one that the WAL does not carry is reported. */
+	/* The next push shows the position of the lost message. */
 	CHECK_U64(server.ngiven, 1);
-	expect_given(0, 101, 1, 2);
+	expect_given(0, 101, 0, 1);
 	opts.give_up_seq = 3;
 	if (run_ok(&run, &hand, &server, &opts))
 	{
 		CHECK_U64(server.ngiven, 1);
-		expect_given(0, 101, 1, 2);
+		expect_given(0, 101, 0, 1);
 		CHECK_U64(run.r.restored, 1);
-		CHECK_U64(run.r.voided, 2);
-		expect_aborted(&run, 1, 0, 2);
-		expect_readable(&run, 1, 2, 4);
+		CHECK_U64(run.r.voided, 1);
+		expect_aborted(&run, 1, 0, 1);
+		expect_readable(&run, 1, 1, 4);
 		expect_positions(&run, 1, 4, 4);
 	}
 	fixture_end();
@@ -369,18 +364,18 @@ test_lost_log_and_entries(void)
 	lose_log(&rows, 2, true);
 	hand_roll(&hand, 1);
 	(void) hand_solo(&hand, 1, 9, 101, 7, 1);
-	expect_refused(&opts, 7, 2);
+	expect_refused(&opts, 7, 1);
 	CHECK_U64(run.r.given_logs, 1);
 	opts.give_up_seq = 7;
-	expect_refused(&opts, 7, 2);
+	expect_refused(&opts, 7, 1);
 	opts.give_up_seq = 0;
 	opts.give_up_logs = 1;
-	expect_refused(&opts, 7, 2);
+	expect_refused(&opts, 7, 1);
 	opts.give_up_seq = 7;
 	if (run_ok(&run, &hand, &server, &opts))
 	{
 		CHECK_U64(run.r.end, 7);
-		expect_positions(&run, 2, 2, 2);
+		expect_positions(&run, 2, 3, 3);
 		CHECK_U64(qc_log_by_id(run.st, 1)->file, 2);
 		CHECK(hand_size(&hand, "qlog/q1/r00000002.qlog.cut.7") != UINT64_MAX);
 		rows_take(&rows, run.st);
@@ -399,7 +394,7 @@ main(void)
 	UNIT_RUN(test_granted_and_cut_short);
 	UNIT_RUN(test_end_is_missing);
 	UNIT_RUN(test_cannot_be_applied);
-	UNIT_RUN(test_confirm_is_given_up);
+	UNIT_RUN(test_confirm_behind_damage);
 	UNIT_RUN(test_stash_comes_back);
 	UNIT_RUN(test_lost_log);
 	UNIT_RUN(test_lost_log_and_entries);

@@ -29,9 +29,15 @@ qc_following_read(const QcIo *io, bool *exists, QcFollowing *seqs, QcError *err)
 	if (status != QC_OK || len == 0)
 		return status;
 	status = qc_text_read(io, QC_FOLLOWING_PATH, fields, 2, err);
-	if (status == QC_OK && !(qc_text_number(fields[0].value, &seqs->vouched) && qc_text_number(fields[1].value, &seqs->used)))
-		return qc_text_damaged(QC_FOLLOWING_PATH, err);
-	return status;
+	if (status == QC_OK && qc_text_number(fields[0].value, &seqs->vouched) && qc_text_number(fields[1].value, &seqs->used))
+		return QC_OK;
+
+	/*
+	 * A damaged file counts as the empty one of a new standby. If that makes a start cut too much,
+	 * it finds the gap.
+	 */
+	seqs->vouched = seqs->used = 0;
+	return status == QC_DAMAGED ? QC_OK : status;
 }
 
 QcStatus

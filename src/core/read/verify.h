@@ -78,4 +78,8 @@ extern bool qc_verify_mendable(const QcFinding *finding);
  */
 extern QcStatus qc_verify_mend(QcFiles *files, const QcFinding *finding, int64_t now, QcError *err);
 
+/* The two steps of that, for a caller with other bytes: save the old ones, and durably write the new ones. */
+extern QcStatus qc_verify_keep(QcFiles *files, const QcFinding *finding, const uint8_t *bytes, size_t len, QcError *err);
+extern QcStatus qc_verify_overwrite(QcFiles *files, const QcFinding *finding, const uint8_t *bytes, size_t len, QcError *err);
+
 #endif							/* QC_READ_VERIFY_H */

@@ -128,7 +128,7 @@ finish_needs_epoch(const QcRecovery *rc)
 	const QcRecover *r = rc->r;
 	const QcState *st = r->st;
 
-	return rc->cut || r->restored > 0 || r->voided > 0 || rc->live_stash ||
+	return rc->cut || rc->rescue.from != 0 || r->restored > 0 || r->voided > 0 || rc->live_stash ||
 		r->copied || r->new_timeline || st->nepochs == 0 ||
 		st->epochs[st->nepochs - 1].timeline != r->timeline;
 }
@@ -357,5 +357,10 @@ qc_recover_finish(QcRecovery *rc, QcError *err)
 								finish_releases_max(rc) * qc_effect_size(QC_EFFECT_RELEASE, NULL, 0), err);
 	if (status == QC_OK)
 		status = finish_confirm(rc, err);
-	return status == QC_OK ? qc_restore_flush(rc, err) : status;
+	if (status == QC_OK)
+		status = qc_restore_flush(rc, err);
+	if (status != QC_OK)
+		return status;
+	qc_losses_tell(rc);
+	return qc_rescue_remove(rc, err);
 }

@@ -54,7 +54,11 @@ qc_follow_begin(QcRecover *r)
 
 	qc_assert(rc->following && (r->st->seq <= rc->vouched || QC_MUTATED(QC_MUTANT_NO_VOUCHED_CUT)));
 	rc->folding = r->st->dedups.followed = r->st->trims_later = true;
-	rc->reader.io = r->stash;
+
+	/* A follower reads the stash in its own way, and removes segments as it goes. */
+	qc_stashed_forget(&rc->stash);
+	rc->stash.nspans = 0;
+	rc->reader = (QcStashReader) {.io = r->stash, .bytes = rc->reader.bytes, .cap = rc->reader.cap};
 	r->st->confirmed_seq = r->st->seq;
 	follow_expect_emptying(rc);
 	follow_empty_queues(rc);
@@ -109,7 +113,7 @@ follow_examine(QcRecovery *rc, const QcStashRecord *record, QcWalEntry *wal, QcE
 
 	/* Before replication began, every entry mattered. */
 	status = follow_check_gap(rc, st->replicating ? wal->previous : wal->seq - !barrier, err);
-	if (status == QC_OK && (wal->seq > SEQ_MAX || !qc_epochs_live(&rc->epochs, wal->epoch, wal->seq)))
+	if (status == QC_OK && (wal->seq > SEQ_MAX || (rc->rescue.from == 0 && !qc_epochs_live(&rc->epochs, wal->epoch, wal->seq))))
 		return qc_error_set(err, QC_DAMAGED, "entry %" PRIu64 " belongs to no known epoch", wal->seq);
 	rc->parcel.count = 0;
 	return status != QC_OK || barrier ? status : qc_parcel_open(&rc->parcel, wal, err);
@@ -188,7 +192,9 @@ follow_fold(QcRecovery *rc, const QcWalEntry *wal, QcError *err)
 		return qc_restore_void(rc, wal->seq, err);
 	if (wal->seq > st->seq + 1 && (status = qc_restore_void(rc, wal->seq - 1, err)) == QC_OK)
 		status = qc_parcel_open(&rc->parcel, wal, err);
-	if (status == QC_OK && !QC_MUTATED(QC_MUTANT_NO_STRIP))
+	if (status == QC_OK && rc->lossy)
+		status = qc_parcel_fit(rc, err);
+	if (status == QC_OK && rc->parcel.count > 0 && !QC_MUTATED(QC_MUTANT_NO_STRIP))
 		status = qc_parcel_strip(rc, err);
 	if (status != QC_OK)
 		return status;

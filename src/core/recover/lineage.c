@@ -162,6 +162,20 @@ qc_lineage_parts_at(QcRecovery *rc, uint64_t last)
 	return QC_NO_SEQ;
 }
 
+bool
+qc_lineage_is_foreign(const QcRecovery *rc, const QcWhole *whole)
+{
+	QcReader	r = whole->entry.effects;
+	QcEffect	effect;
+
+	if (whole->solo)
+		return false;
+	while (qc_effect_get(&r, &effect, NULL) == QC_OK)
+		if (effect.kind == QC_EFFECT_EPOCH && !qc_lineage_has_timeline(rc, effect.u.epoch.timeline))
+			return true;
+	return false;
+}
+
 /* ---- afterwards ---- */
 
 QcStatus

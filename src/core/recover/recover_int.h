@@ -172,6 +172,13 @@ typedef struct QcStashSpan
 	uint64_t	high;
 } QcStashSpan;
 
+/* The first entry at or below the mark of which the stash has records for a log. */
+typedef struct QcStashReach
+{
+	uint64_t	log;
+	uint64_t	seq;
+} QcStashReach;
+
 /* What is known of the stash, and a window of its entries (stash_window.c). */
 typedef struct QcStash
 {
@@ -190,6 +197,9 @@ typedef struct QcStash
 	uint32_t	cap_barriers;
 	QcWalMark  *barriers;
 	uint64_t	last_entry;		/* the seq of the last replicated entry */
+	uint32_t	nreaches;
+	uint32_t	cap_reaches;
+	QcStashReach *reaches;		/* by log */
 } QcStash;
 
 /* Which entries the stash can give back (gap.c). */
@@ -224,8 +234,32 @@ typedef struct QcParcel
 	QcEntry		entry;			/* without effects if solo */
 	uint8_t    *stubs;
 	uint8_t    *stripped;		/* the entry record that qc_parcel_strip has made */
+	uint8_t    *fitted;			/* the same for qc_parcel_fit */
 	uint8_t		implied[QC_WALREC_IMPLIED_SIZE];	/* the entry record of a short joint push */
 } QcParcel;
+
+/* The logs are cut at a damaged entry, and the later ones are appended again (rescue.c). */
+typedef struct QcRescue
+{
+	uint64_t	from;			/* that entry; 0 if there is no rescue */
+	uint64_t	last;			/* the last entry that the logs had */
+	uint64_t	confirmed;		/* the WAL has had the records of the entries up to here */
+	uint64_t	lost;			/* entries that neither the logs nor the stash have whole */
+	bool		is_stored;		/* the file exists */
+	bool		is_cut;			/* ... and the logs have been cut */
+	QcError		reason;			/* the damage at `from` */
+
+	/* The walk over the logs. */
+	uint64_t	expected;		/* the next seq */
+	uint64_t	untravelled;	/* missing entries that the WAL was not meant to have */
+	bool		has_local_queue;
+	bool		is_surveyed;	/* an earlier walk has counted the losses */
+
+	/* The entry that was read last, from the logs or from the file. */
+	uint8_t    *body;
+	uint32_t	body_len;
+	uint64_t	offset;			/* in the file, behind it */
+} QcRescue;
 
 /* A recovery under way. */
 typedef struct QcRecovery
@@ -246,15 +280,19 @@ typedef struct QcRecovery
 	QcStash		stash;
 	QcCoverage	cover;
 	uint64_t	excused;		/* the start has given up missing entries up to here */
-	uint64_t	void_from;		/* salvage gives up the stash's entries from here on, or 0 */
+	uint64_t	void_seq;		/* salvage gives up this entry of the stash, or 0 */
+	QcRescue	rescue;
+	bool		lossy;			/* entries are given up, so later ones may not fit (fit.c) */
+	bool		rehearsing;		/* entries are applied, but nothing is written */
 	uint64_t	durable_seq;	/* largest one seen */
 	bool		cut;			/* something was cut */
 	bool		live_stash;		/* the stash holds a seq at or above the end */
 	uint64_t	new_epoch;		/* the one that recovery begins */
 	uint64_t	barrier_lsn;	/* the end of the barrier that the start confirms */
-	QcIntervals given;			/* messages of entries given up */
-	uint64_t	given_last;		/* the last of these that was seen */
-	uint64_t	confirmed;		/* the largest seq that they confirm */
+	QcIntervals given;			/* messages that are given up ... */
+	QcIntervals spared;			/* ... unless they are kept or finished after all */
+	uint64_t	last_seen;		/* the last seq from the hard fault on that a log has */
+	uint64_t	confirmed;		/* the largest seq that the entries from there on confirm */
 	uint64_t	nreleased;		/* messages released because their pops never committed */
 	uint32_t	nlost;			/* logs that are lost */
 	QcError		lost_error;		/* the error of the first lost log */
@@ -262,6 +300,7 @@ typedef struct QcRecovery
 	const char *phase;			/* the phase that was reported last */
 	QcParcel	parcel;
 	bool		replicated;		/* the checkpoint, the logs or the stash show a replicating server */
+	uint64_t	before_wal;		/* the last entry that the stash cannot give back, if replicated */
 	uint64_t	used;			/* as QcFollowing.used */
 	uint64_t	vouched;		/* the WAL has every replicated entry up to this seq */
 	bool		replaying;		/* pass 2 has begun */
@@ -438,7 +477,13 @@ extern bool qc_lineage_has_timeline(const QcRecovery *rc, uint32_t timeline);
 /* After replay, add the stash's epochs to rc->epochs. */
 extern QcStatus qc_lineage_learn(QcRecovery *rc, QcError *err);
 
+/* Does the entry begin an epoch of a timeline that is not in this server's history? */
+extern bool qc_lineage_is_foreign(const QcRecovery *rc, const QcWhole *whole);
+
 /* ---- gaps ---- */
+
+/* The seq up to which the witness says that the logs were durable, or 0. The stash's epochs must be known. */
+extern uint64_t qc_gap_witnessed(const QcRecovery *rc);
 
 /* Note a record of the stash that belongs to this directory and this history. Call it in WAL order. */
 extern void qc_gap_note(QcRecovery *rc, QcWalKind kind, const QcWalEntry *wal);
@@ -450,8 +495,8 @@ extern QcStatus qc_gap_judge(QcRecovery *rc, QcError *err);
 extern QcStatus qc_gap_error(const QcRecovery *rc, uint64_t after, uint64_t last, QcError *err);
 
 /*
- * An entry of the stash could not be applied. Behind a gap that was given up, it may rest on missing
- * work. Then propose the salvage that gives it up with all later ones.
+ * An entry could not be applied. Behind a loss, it may rest on missing work in a way that fit.c
+ * does not foresee. Then propose the salvage that gives up this one entry.
  */
 extern void qc_gap_misfit(QcRecovery *rc, uint64_t seq, QcStatus status);
 
@@ -459,7 +504,7 @@ extern void qc_gap_misfit(QcRecovery *rc, uint64_t seq, QcStatus status);
 static inline bool
 qc_gap_voids(const QcRecovery *rc, uint64_t seq)
 {
-	return rc->void_from != 0 && seq >= rc->void_from;
+	return seq == rc->void_seq;
 }
 
 /* Were the logs written or copied in an order of their own, so that the stash has to complete them? */
@@ -475,19 +520,58 @@ qc_recover_is_ragged(const QcRecovery *rc)
  */
 extern QcStatus qc_placement_check(QcRecovery *rc, QcError *err);
 
+/* ---- rescue ---- */
+
+/* Read the head of the file of an unfinished rescue into rc->rescue, if there is one. */
+extern QcStatus qc_rescue_load(QcRecovery *rc, QcError *err);
+
+/* The step "survey": set `last`, `confirmed` and `lost` of a rescue that has just begun. */
+extern QcStatus qc_rescue_survey(QcRecovery *rc, QcError *err);
+
+/* Begin a walk over the logs from `from` on. It moves the tails. */
+extern QcStatus qc_rescue_walk(QcRecovery *rc, QcError *err);
+
+/* Go to the next entry of the walk that the stash lacks, and put it into rescue.body. QC_END after the last. */
+extern QcStatus qc_rescue_step(QcRecovery *rc, QcError *err);
+
+/* Walk to the end, with `visit` after each step unless it is NULL, and put the tails back. */
+extern QcStatus qc_rescue_each(QcRecovery *rc, QcStatus (*visit) (QcRecovery *rc, void *context, QcError *err), void *context,
+							   QcError *err);
+
+/* The step "rescue": write the file. */
+extern QcStatus qc_rescue_store(QcRecovery *rc, QcError *err);
+
+/* Note in the file's name that the logs are cut. */
+extern QcStatus qc_rescue_note_cut(QcRecovery *rc, QcError *err);
+
+/* Get the next rescued entry, from the file or in a rehearsal from the logs. Its seq is QC_NO_SEQ after the last. */
+extern QcStatus qc_rescue_next(QcRecovery *rc, QcWalEntry *wal, QcError *err);
+
+/* Remove the file, once all restored entries are durable. */
+extern QcStatus qc_rescue_remove(QcRecovery *rc, QcError *err);
+
+/* ---- losses ---- */
+
+/* Note that the messages [first, end) of a partition are given up, or that they are no loss in any case. */
+extern QcStatus qc_losses_add(QcRecovery *rc, uint64_t partition, uint64_t first, uint64_t end, QcError *err);
+extern QcStatus qc_losses_spare(QcRecovery *rc, uint64_t partition, uint64_t first, uint64_t end, QcError *err);
+
+/* Note that all readable messages of rc->bundle are given up. */
+extern QcStatus qc_losses_add_bundle(QcRecovery *rc, QcError *err);
+
+/* Report the messages that are lost to the caller. */
+extern void qc_losses_tell(QcRecovery *rc);
+
 /* ---- salvage ---- */
-
-/* Note the messages and confirms of rc->bundle, which salvage would give up. */
-extern QcStatus qc_salvage_note(QcRecovery *rc, QcError *err);
-
-/* Report to the caller the entries from seq on, and those of their messages that the stash cannot restore. */
-extern QcStatus qc_salvage_tell(QcRecovery *rc, uint64_t seq, QcError *err);
 
 /* Note the confirms of rc->bundle, which will be cut. They remain true for earlier entries. */
 extern void qc_salvage_note_confirms(QcRecovery *rc);
 
 /* After replay, apply the noted confirms to the entries below the end. */
 extern void qc_salvage_confirmed(QcRecovery *rc);
+
+/* Does the state have a queue whose messages are not in the WAL? */
+extern bool qc_salvage_has_local_queue(const QcState *st);
 
 /* Mark a log as lost, because it cannot be read from the place that the checkpoint names. */
 extern void qc_salvage_log(QcRecovery *rc, QcLogTail *tail, const QcError *why);
@@ -512,6 +596,15 @@ extern QcStatus qc_parcel_finish(QcParcel *parcel, QcError *err);
 /* Take out of rc->parcel the work on local queues that this server cannot use. Its count is 0 if nothing remains. */
 extern QcStatus qc_parcel_strip(QcRecovery *rc, QcError *err);
 
+/*
+ * Replace the parcel's entry record with one that has these effects, and that names only the logs of the
+ * remaining records. The effects must be preceded by room for the new head.
+ */
+extern QcStatus qc_parcel_reseal(QcParcel *parcel, const QcWriter *effects, uint32_t neffects, QcError *err);
+
+/* After a loss, take out of rc->parcel what rests on the lost entries. Its count is 0 if nothing remains. */
+extern QcStatus qc_parcel_fit(QcRecovery *rc, QcError *err);
+
 /* Return QC_DAMAGED if no primary can have made this effect of the current bundle. Needs the state lock. */
 extern QcStatus qc_follow_vet(const QcRecovery *rc, const QcEffect *effect, bool joint, QcError *err);
 
@@ -532,6 +625,15 @@ extern QcStatus qc_restore_flush(QcRecovery *rc, QcError *err);
 /* Insert into the WAL the replicated entries below the end that it lacks. */
 extern QcStatus qc_recover_resend(QcRecovery *rc, QcError *err);
 
+/* Insert a rescued entry that was just applied, if it travels and the WAL may lack it. */
+extern QcStatus qc_resend_rescued(QcRecovery *rc, QcError *err);
+
+/*
+ * Make the WAL record of rc->bundle in a new buffer of *w, which the caller frees. The caller has set
+ * the epoch, the xid and the fields of replication in *wal. Damaged message records are left out.
+ */
+extern QcStatus qc_resend_encode(QcRecovery *rc, const QcWhole *whole, QcWalEntry *wal, QcWriter *w, QcError *err);
+
 /* Does allow_gap skip a record of the stash that had this error? If so, that is noted. */
 extern bool qc_recover_gives_up(QcRecovery *rc, QcStatus status);
 
@@ -541,7 +643,7 @@ extern QcStatus qc_recover_decode(QcRecovery *rc, const QcStashRecord *record, Q
 /* Find the epoch that a QC_WAL_EPOCH record begins. QC_DAMAGED unless it agrees with the record. */
 extern QcStatus qc_recover_epoch_of(const QcWalEntry *wal, QcEpoch *epoch, QcError *err);
 
-/* Pass 1: set `required` and `end`. Returns QC_DAMAGED if a required entry is missing. */
+/* Pass 1: set `required` and `end`, and begin a rescue if a required entry is damaged. */
 extern QcStatus qc_recover_find_end(QcRecovery *rc, QcError *err);
 
 /* Pass 2: apply everything below the end. */
@@ -555,6 +657,12 @@ extern QcStatus qc_recover_apply(QcRecovery *rc, const QcWhole *whole, QcError *
 
 /* Cut every log in which anything but zeros follows the tail. */
 extern QcStatus qc_recover_cut(QcRecovery *rc, QcError *err);
+
+/* Remove the files derived from a log file, or they would be trusted for its new contents. */
+extern QcStatus qc_recover_remove_indexes(QcFiles *files, uint64_t log, uint64_t file, QcError *err);
+
+/* Write the stash's records into the holes below the mark. */
+extern QcStatus qc_recover_refill(QcRecovery *rc, QcError *err);
 
 /* Rename a log's files after `file` to *.cut.<seq>, or remove them if they are blank. */
 extern QcStatus qc_recover_cut_behind(QcRecovery *rc, uint64_t log, uint64_t file, QcError *err);
@@ -590,7 +698,7 @@ extern QcStatus qc_stashed_from(QcRecovery *rc, uint64_t seq, const QcStashEntry
 /* Free the entries of the window. */
 extern void qc_stashed_forget(QcStash *stash);
 
-/* Append, apply and sync the carried entries from the end on, with void entries for the gaps. */
+/* Append, apply and sync the rescued and carried entries from the end on, with void entries for the gaps. */
 extern QcStatus qc_recover_restore(QcRecovery *rc, QcError *err);
 
 /* Pass 1: note the decisions of one effect, which was logged at seq `at`. */
@@ -622,6 +730,9 @@ extern QcStatus qc_recover_finish(QcRecovery *rc, QcError *err);
 
 /* Before an entry is applied: rouse its partitions, and pin them. */
 extern QcStatus qc_resident_hold(QcRecovery *rc, const QcWhole *whole, QcError *err);
+
+/* The same for rc->parcel, which need not be whole yet. */
+extern QcStatus qc_resident_hold_parcel(QcRecovery *rc, QcError *err);
 
 /* Between two entries: end these pins, and make room if the state memory is short. */
 extern QcStatus qc_resident_release(QcRecovery *rc, QcError *err);

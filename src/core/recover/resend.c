@@ -80,38 +80,72 @@ resend_put_entry(QcRecovery *rc, const QcBundlePart *part, uint64_t xid, QcWrite
 	qc_record_seal_entry(record, part->payload_len, rc->bundle.seq, part->copies, part->epoch, part->created_at);
 }
 
+QcStatus
+qc_resend_encode(QcRecovery *rc, const QcWhole *whole, QcWalEntry *wal, QcWriter *w, QcError *err)
+{
+	const QcBundle *bundle = &rc->bundle;
+	size_t		size = QC_WALREC_CARRIED_HEAD + QC_WALREC_PREVIOUS_SIZE + QC_WALREC_PART_HEAD + QC_RECORD_HEADER_SIZE + (size_t) whole->part->payload_len;
+	QcStatus	status = QC_OK;
+
+	wal->flags = QC_ENTRY_CARRIED;
+	wal->directory = rc->r->st->directory_id;
+	wal->seq = bundle->seq;
+	wal->nparts = !whole->solo;
+	for (uint32_t i = 0; i < bundle->nrecords; i++)
+		size += QC_WALREC_PART_HEAD + (size_t) bundle->records[i].size;
+	for (uint32_t i = 0; i < bundle->nparts; i++)
+		wal->nparts += bundle->parts[i].is_void ? 0 : bundle->parts[i].nrecords;
+	qc_writer_init(w, malloc(size), size);
+	if (w->buf == NULL)
+		return qc_error_no_memory(err);
+	qc_wal_entry_put(w, wal);
+	for (uint32_t i = 0; i < bundle->nparts && status == QC_OK; i++)
+		if (!bundle->parts[i].is_void)
+			status = resend_put_messages(rc, &bundle->parts[i], w, err);
+	if (status == QC_OK && !whole->solo)
+		resend_put_entry(rc, whole->part, wal->xid, w);
+	return status;
+}
+
 /* Make the WAL record of the current bundle, and have it inserted. */
 static QcStatus
 resend_bundle(QcRecovery *rc, const QcWhole *whole, QcError *err)
 {
-	const QcBundle *bundle = &rc->bundle;
 	QcRecover  *r = rc->r;
-	QcWalEntry	wal = {.flags = QC_ENTRY_CARRIED, .directory = r->st->directory_id, .epoch = qc_epoch(r->st),
-		.seq = bundle->seq, .xid = whole->entry.xid == 0 ? 0 : XID_LOST, .nparts = !whole->solo,
-		.replicated = true, .previous = r->st->replicated_seq};
-	size_t		size = QC_WALREC_CARRIED_HEAD + QC_WALREC_PREVIOUS_SIZE + QC_WALREC_PART_HEAD + QC_RECORD_HEADER_SIZE + (size_t) whole->part->payload_len;
+	QcWalEntry	wal = {.epoch = qc_epoch(r->st), .xid = whole->entry.xid == 0 ? 0 : XID_LOST, .replicated = true,
+		.previous = r->st->replicated_seq};
 	QcWriter	w;
-	QcStatus	status = QC_OK;
+	QcStatus	status;
 
-	qc_assert(bundle->seq > rc->vouched);
+	qc_assert(rc->bundle.seq > rc->vouched);
 	if (QC_MUTATED(QC_MUTANT_RESEND_REAL_XID))
 		wal.xid = whole->entry.xid;
-	for (uint32_t i = 0; i < bundle->nrecords; i++)
-		size += QC_WALREC_PART_HEAD + (size_t) bundle->records[i].size;
-	for (uint32_t i = 0; i < bundle->nparts; i++)
-		wal.nparts += bundle->parts[i].is_void ? 0 : bundle->parts[i].nrecords;
-	qc_writer_init(&w, malloc(size), size);
-	if (w.buf == NULL)
-		return qc_error_no_memory(err);
-	qc_wal_entry_put(&w, &wal);
-	for (uint32_t i = 0; i < bundle->nparts && status == QC_OK; i++)
-		if (!bundle->parts[i].is_void)
-			status = resend_put_messages(rc, &bundle->parts[i], &w, err);
-	if (status == QC_OK && !whole->solo)
-		resend_put_entry(rc, whole->part, wal.xid, &w);
+	status = qc_resend_encode(rc, whole, &wal, &w, err);
 	if (status == QC_OK)
 		status = r->hooks.send(r->hooks.context, w.buf, w.len, err);
 	free(w.buf);
+	return status;
+}
+
+/* The records are read back from the logs, so the WAL gets what this server has kept of the entry. */
+QcStatus
+qc_resend_rescued(QcRecovery *rc, QcError *err)
+{
+	QcRecover  *r = rc->r;
+	QcBundleState state;
+	QcWhole		whole;
+	const char *why;
+	QcStatus	status;
+
+	if (!r->st->replicating || rc->following || rc->rehearsing || rc->bundle.seq <= rc->vouched)
+		return QC_OK;
+	status = qc_bundle_judge(rc, &state, &whole, &why, err);
+	if (status != QC_OK || !resend_is_needed(rc, &whole))
+		return status;
+	status = qc_ring_write(r->st, r->ring, r->files, err);
+	if (status == QC_OK)
+		status = resend_bundle(rc, &whole, err);
+	r->st->replicated_seq = rc->bundle.seq;
 	return status;
 }
 

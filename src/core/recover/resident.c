@@ -62,24 +62,35 @@ resident_pin_effect(QcRecovery *rc, const QcEffect *effect, QcError *err)
 }
 
 /* Damage to the store is reported as QC_IO, because QC_DAMAGED would propose to give the entry up. */
-QcStatus
-qc_resident_hold(QcRecovery *rc, const QcWhole *whole, QcError *err)
+static QcStatus
+resident_hold(QcRecovery *rc, uint64_t solo_partition, QcReader r, QcError *err)
 {
-	QcReader	r = whole->entry.effects;
 	QcEffect	effect;
 	QcStatus	status = QC_OK;
 
 	if (!rc->r->st->sleep.active)
 		return QC_OK;
 	qc_recover_lock(rc, true);
-	if (whole->solo)
-		status = resident_pin(rc, qc_bundle_solo_effect(rc, whole).u.append.partition, err);
-	while (!whole->solo && status == QC_OK && qc_effect_get(&r, &effect, NULL) == QC_OK)
+	if (solo_partition != 0)
+		status = resident_pin(rc, solo_partition, err);
+	while (solo_partition == 0 && status == QC_OK && qc_effect_get(&r, &effect, NULL) == QC_OK)
 		status = resident_pin_effect(rc, &effect, err);
 	qc_recover_lock(rc, false);
 	if (status == QC_DAMAGED && err != NULL)
 		err->code = QC_IO;
 	return status == QC_DAMAGED ? QC_IO : status;
+}
+
+QcStatus
+qc_resident_hold(QcRecovery *rc, const QcWhole *whole, QcError *err)
+{
+	return resident_hold(rc, whole->solo ? rc->bundle.records[whole->part->record].partition : 0, whole->entry.effects, err);
+}
+
+QcStatus
+qc_resident_hold_parcel(QcRecovery *rc, QcError *err)
+{
+	return resident_hold(rc, rc->parcel.solo ? rc->parcel.pieces[0].record.partition : 0, rc->parcel.entry.effects, err);
 }
 
 /* Free the objects of dropped queues and groups. A follower leaves that to the checkpointer's upkeep. */

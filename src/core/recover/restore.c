@@ -11,6 +11,9 @@
  * log, in the epoch in force there. No epoch begins within a range, because such entries are
  * carried. The positions of void entries later become aborted ranges (replay.c).
  *
+ * In a rescue, the entries that the logs had behind the damage come between those of the stash
+ * (rescue.c). After a loss, each entry is first fitted to the state (fit.c).
+ *
  * A follower (follow.c) appends its entries in the same way, while readers share the state.
  *
  * Unless the server replicates, the WAL does not carry the decision of an ordered entry (core/commit/order.h), so that seq is
@@ -254,6 +257,8 @@ qc_restore_parcel(QcRecovery *rc, QcError *err)
 
 	if (status == QC_OK)
 		status = restore_make_bundle(rc, &whole, err);
+	if (status == QC_OK && rc->rehearsing)
+		return (status = qc_resident_hold(rc, &whole, err)) == QC_OK ? qc_recover_apply(rc, &whole, err) : status;
 	while (status == QC_OK && qc_effect_get(&effects, &effect, NULL) == QC_OK)
 		if (effect.kind == QC_EFFECT_QUEUE_CREATE)
 			status = restore_make_log(rc, effect.u.queue_create.log, err);
@@ -287,26 +292,48 @@ qc_restore_flush(QcRecovery *rc, QcError *err)
 	return status;
 }
 
+/* Restore what this server can use of an entry. */
+static QcStatus
+restore_usable(QcRecovery *rc, const QcWalEntry *wal, QcError *err)
+{
+	QcStatus	status = qc_parcel_open(&rc->parcel, wal, err);
+
+	qc_assert(wal->seq >= rc->r->end);
+	if (status == QC_OK && rc->lossy)
+		status = qc_parcel_fit(rc, err);
+
+	/* A rescue has all earlier entries, so the upkeep of local queues stays. */
+	if (status == QC_OK && rc->parcel.count > 0 && wal->seq > rc->rescue.last)
+		status = qc_parcel_strip(rc, err);
+	if (status == QC_OK)
+		status = rc->parcel.count == 0 ? qc_restore_void(rc, wal->seq, err) : qc_restore_parcel(rc, err);
+	qc_gap_misfit(rc, wal->seq, status);
+	return status;
+}
+
 /* Restore one carried entry. An error that names no file gets the entry's place in the stash. */
 static QcStatus
 restore_entry(QcRecovery *rc, const QcStashEntry *stashed, QcError *err)
 {
 	char		path[QC_PATH_MAX];
-	QcStatus	status = qc_parcel_open(&rc->parcel, &stashed->wal, err);
+	QcStatus	status = restore_usable(rc, &stashed->wal, err);
 
-	qc_assert(stashed->seq >= rc->r->end);
-	if (status == QC_OK)
-		status = qc_parcel_strip(rc, err);
-	if (status == QC_OK)
-		status = rc->parcel.count == 0 ? qc_restore_void(rc, stashed->seq, err) : qc_restore_parcel(rc, err);
 	rc->r->restored += status == QC_OK;
-	qc_gap_misfit(rc, stashed->seq, status);
 	if (status != QC_OK && err != NULL && err->file[0] == '\0')
 	{
 		qc_stash_path(path, stashed->segment);
 		qc_error_locate(err, path, stashed->position);
 	}
 	return status;
+}
+
+/* Restore an entry that the logs had behind the damage. */
+static QcStatus
+restore_rescued(QcRecovery *rc, const QcWalEntry *rescued, QcError *err)
+{
+	QcStatus	status = restore_usable(rc, rescued, err);
+
+	return status == QC_OK ? qc_resend_rescued(rc, err) : status;
 }
 
 /* The epoch of a void entry: the one in force before it. */
@@ -329,7 +356,13 @@ restore_put_void(QcRecovery *rc, QcVoid *range, QcWriter *w, QcError *err)
 	QcDecision	decision = {.timeline = rc->r->timeline};
 	QcDecisionItem items[VOID_DECISIONS];
 	uint32_t	n = 0;
-	QcStatus	status = rc->r->st->replicating || rc->folding ? QC_OK : qc_decisions_ordered(rc, items, VOID_DECISIONS, &n, err);
+
+	/*
+	 * The WAL of a replicating server has the decisions, but one of them may be among the entries
+	 * that are lost.
+	 */
+	bool		may_hide_decision = !rc->r->st->replicating || (rc->rescue.lost > 0 && range->first <= rc->rescue.last);
+	QcStatus	status = may_hide_decision && !rc->folding ? qc_decisions_ordered(rc, items, VOID_DECISIONS, &n, err) : QC_OK;
 
 	if (status != QC_OK)
 		return status;
@@ -381,8 +414,8 @@ qc_restore_void(QcRecovery *rc, uint64_t last, QcError *err)
 }
 
 /*
- * Find the last seq to restore or void: the highest of a barrier or carried entry, or 0. Returns
- * QC_DAMAGED if the logs lack a committed referenced entry, unless allow_gap or salvage permits
+ * Find the last seq to restore or void: the highest of a barrier, a carried entry or the rescue, or 0.
+ * A follower folds the stash by itself. Returns QC_DAMAGED if the logs lack a committed referenced entry, unless allow_gap or salvage permits
  * it.
  */
 static QcStatus
@@ -390,6 +423,8 @@ restore_find_last(QcRecovery *rc, uint64_t *last, QcError *err)
 {
 	qc_assert(rc->r->end > rc->r->mark);
 	*last = rc->stash.told > rc->stash.last_carried ? rc->stash.told : rc->stash.last_carried;
+	if (*last < rc->rescue.last || (rc->following && !rc->rehearsing))
+		*last = rc->rescue.last;
 	if (rc->stash.first_missing == 0 || rc->r->allow_gap || rc->r->given_seq != 0)
 		return QC_OK;
 	return qc_error_at(err, QC_DAMAGED, QC_STASH_DIRECTORY, UINT64_MAX,
@@ -413,28 +448,48 @@ restore_next_carried(QcRecovery *rc, const QcStashEntry **entry, QcError *err)
 	return status;
 }
 
+/* Restore the next entry, or void the seqs up to it. *rescued is the next entry of a rescue. */
+static QcStatus
+restore_next(QcRecovery *rc, QcWalEntry *rescued, uint64_t last, QcError *err)
+{
+	uint64_t	seq = rc->r->st->seq + 1;
+	const QcStashEntry *stashed;
+	QcStatus	status = QC_OK;
+
+	while (status == QC_OK && rescued->seq < seq)
+		status = qc_rescue_next(rc, rescued, err);
+	if (status == QC_OK)
+		status = restore_next_carried(rc, &stashed, err);
+	if (status != QC_OK)
+		return status;
+	if (qc_gap_voids(rc, seq))
+		return qc_restore_void(rc, seq, err);
+	if (stashed != NULL && stashed->seq == seq)
+		return restore_entry(rc, stashed, err);
+	if (rescued->seq == seq)
+		return restore_rescued(rc, rescued, err);
+	if (stashed != NULL && stashed->seq <= last)
+		last = stashed->seq - 1;
+	return qc_restore_void(rc, rescued->seq <= last ? rescued->seq - 1 : last, err);
+}
+
 QcStatus
 qc_recover_restore(QcRecovery *rc, QcError *err)
 {
-	const QcStashEntry *stashed;
+	QcWalEntry	rescued = {0};
 	uint64_t	last;
 	QcStatus	status = restore_find_last(rc, &last, err);
 
 	assert(rc->r->st->seq + 1 == rc->r->end);
-	while (rc->r->st->seq < last && status == QC_OK && (status = restore_next_carried(rc, &stashed, err)) == QC_OK)
+	if (rc->following && !rc->rehearsing && rc->r->st->seq >= last)
+		return status;
+	while (rc->r->st->seq < last && status == QC_OK)
 	{
-		uint64_t	seq = rc->r->st->seq + 1;
-
-		if (qc_gap_voids(rc, seq))
-			status = qc_restore_void(rc, last, err);
-		else if (stashed != NULL && stashed->seq == seq)
-			status = restore_entry(rc, stashed, err);
-		else
-			status = qc_restore_void(rc, stashed == NULL ? last : stashed->seq - 1, err);
+		status = restore_next(rc, &rescued, last, err);
 		if (status == QC_OK)
 			status = qc_resident_release(rc, err);
 		if (status == QC_OK)
 			status = qc_recover_tick(rc, "restore", rc->r->st->seq, last, err);
 	}
-	return status == QC_OK ? qc_restore_flush(rc, err) : status;
+	return status == QC_OK && !rc->rehearsing ? qc_restore_flush(rc, err) : status;
 }

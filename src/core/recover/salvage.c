@@ -2,10 +2,9 @@
  * salvage.c
  *		Working out the data that a refused start could give up, and giving it up on request.
  *
- * If a durable entry is damaged, missing or cannot be applied, it can be given up together with
- * all later entries of all logs, as if the server had died just before it. The result is a state
- * that really existed. The ordinary cut keeps the bytes (cut.c), and the work that the WAL
- * carries is restored. salvage_report.c lists the messages that are lost.
+ * If a durable entry is damaged, missing or cannot be applied, and the WAL lacks it, it can be given
+ * up. The later entries are kept (rescue.c), without the work that rests on it (fit.c).
+ * losses.c lists the messages that are lost.
  *
  * If a log of the checkpoint is gone or too short, it can continue in a new file. Its queues are
  * then out of service until qlog_repair has found out which messages are missing.
@@ -16,6 +15,7 @@
 #include "core/recover/recover_int.h"
 
 #include "core/apply/repair.h"
+#include "core/state/travel.h"
 
 /* ---- entries ---- */
 
@@ -57,10 +57,19 @@ qc_salvage_confirmed(QcRecovery *rc)
 	QcState    *st = rc->r->st;
 	uint64_t	confirmed = rc->confirmed < rc->r->end ? rc->confirmed : rc->r->end - 1;
 
-	qc_assert(rc->r->given_seq != 0 || rc->r->foreign_seq != 0);
+	qc_assert(rc->r->foreign_seq != 0);
 	/* Seqs from the end on are used again. */
 	if (confirmed > st->confirmed_seq)
 		st->confirmed_seq = confirmed;
+}
+
+bool
+qc_salvage_has_local_queue(const QcState *st)
+{
+	for (const QcQueue *queue = QC_AT(st, QcQueue, st->queues.head); queue != NULL; queue = QC_AT(st, QcQueue, queue->all.next))
+		if (queue->state != QC_QUEUE_DEAD && !qc_queue_travels(st, queue))
+			return true;
+	return false;
 }
 
 /* ---- logs ---- */

@@ -25,11 +25,14 @@ qc_stashed_forget(QcStash *stash)
 	stash->after = stash->through = 0;
 }
 
-/* Does the epoch of a record count? From the end on, an entry of an unknown epoch is void too. */
+/*
+ * Does the epoch of a record count? From the end on, an entry of an unknown epoch is void too,
+ * except in a rescue, where the entry that begins the epoch may be yet to come, or lost.
+ */
 static bool
 window_epoch_counts(const QcRecovery *rc, const QcWalEntry *wal)
 {
-	return wal->seq >= rc->r->end ? qc_epochs_live(&rc->epochs, wal->epoch, wal->seq) :
+	return wal->seq >= rc->r->end && rc->rescue.from == 0 ? qc_epochs_live(&rc->epochs, wal->epoch, wal->seq) :
 		!qc_epochs_ended(&rc->epochs, wal->epoch, wal->seq);
 }
 
@@ -203,6 +206,8 @@ qc_stashed_survey(QcRecovery *rc, QcError *err)
 		rc->live_stash = true;
 		if (!missing)
 			rc->stash.last_carried = entry->seq;
+		else if (entry->seq <= rc->rescue.last)
+			missing = false;	/* the rescue has it, or has counted its loss */
 		else if (entry->wal.xid != 0)
 			status = hooks->xid_committed(hooks->context, entry->wal.xid, &missing, err);
 		if (missing && rc->stash.first_missing == 0)

@@ -172,12 +172,8 @@ strip_records(const Strip *strip, QcParcel *parcel)
 	parcel->count = n;
 }
 
-/*
- * Replace the entry record with one that has these effects, and that names only the logs of the
- * remaining records. The effects are preceded by room for the new head.
- */
-static QcStatus
-strip_seal(QcParcel *parcel, const QcWriter *effects, uint32_t neffects, QcError *err)
+QcStatus
+qc_parcel_reseal(QcParcel *parcel, const QcWriter *effects, uint32_t neffects, QcError *err)
 {
 	QcPiece    *last = &parcel->pieces[parcel->count - 1];
 	Made		logs = {0};
@@ -240,5 +236,5 @@ qc_parcel_strip(QcRecovery *rc, QcError *err)
 		return QC_OK;
 	if (kept == 0)
 		parcel->count = 0;
-	return kept == 0 ? QC_OK : strip_seal(parcel, &effects, kept, err);
+	return kept == 0 ? QC_OK : qc_parcel_reseal(parcel, &effects, kept, err);
 }

@@ -202,7 +202,7 @@ damage_warn(const QcFinding *finding, const char *what)
 			(errcode(ERRCODE_DATA_CORRUPTED),
 			 errmsg("qlog: %s", what),
 			 errdetail("File \"%s\" is damaged at byte " UINT64_FORMAT ": %s.", path, finding->position, finding->text),
-			 errhint("qlog_verify() shows what is lost. Restore a good copy of the file before consumers reach it, or discard the messages with qlog_repair().")));
+			 errhint("qlog_verify() shows what is lost. Restore a good copy of the file before consumers reach it, or call qlog_repair(), which restores what the WAL has and discards the rest.")));
 }
 
 void

@@ -57,7 +57,35 @@ qlog_refused_start_names(uint64 id, char *queue, uint16 *queue_len, char *name, 
 	return known;
 }
 
-/* Write the logs, entries and messages that a salvage has given up to the server log. */
+/* Warn of the damage that a start has mended without a loss, and of the logs that it has given up. */
+static void
+refused_start_log_files(const QcRecover *recover)
+{
+	const QcError *mended = &recover->mended;
+	const QcError *refilled = &recover->first_refilled;
+
+	if (mended->code != QC_OK)
+		ereport(WARNING,
+				(errcode(ERRCODE_DATA_CORRUPTED),
+				 errmsg("qlog: a damaged log was mended from the WAL, and nothing is lost"),
+				 errdetail("File \"%s\" at byte " UINT64_FORMAT ": %s.", mended->file, mended->position, mended->text),
+				 errhint("Check the disk. The old bytes are kept beside the logs, in files named *.cut." UINT64_FORMAT ".", recover->end)));
+	if (recover->refilled > 0)
+		ereport(WARNING,
+				(errcode(ERRCODE_DATA_CORRUPTED),
+				 errmsg_plural("qlog: %u damaged place was mended from the WAL", "qlog: %u damaged places were mended from the WAL",
+							   recover->refilled, recover->refilled),
+				 errdetail("The first is in file \"%s\" at byte " UINT64_FORMAT ". The old bytes are kept beside it, in a file named *.bad.*.",
+						   refilled->file, refilled->position),
+				 errhint("Check the disk. qlog_verify() shows whether messages are missing that the WAL did not have.")));
+	if (recover->given_logs > 0)
+		ereport(WARNING,
+				(errcode(ERRCODE_DATA_CORRUPTED),
+				 errmsg("qlog: %u logs go on in new files, as their old ones were missing", recover->given_logs),
+				 errhint("Their queues are out of service until qlog_repair(queue) is called.")));
+}
+
+/* Write the entries and messages that a salvage has given up to the server log. */
 static void
 refused_start_log_losses(const QlogRefusedStart *refused_start)
 {
@@ -67,18 +95,22 @@ refused_start_log_losses(const QlogRefusedStart *refused_start)
 	uint16		name_len;
 
 	Assert(!refused_start->possible);
-	if (refused_start->logs > 0)
-		ereport(WARNING,
-				(errcode(ERRCODE_DATA_CORRUPTED),
-				 errmsg("qlog: %u logs go on in new files, as their old ones were missing", refused_start->logs),
-				 errhint("Their queues are out of service until qlog_repair(queue) is called.")));
 	if (refused_start->seq != 0)
 		ereport(WARNING,
 				(errcode(ERRCODE_DATA_CORRUPTED),
-				 errmsg("qlog: " UINT64_FORMAT " entries from " UINT64_FORMAT " on were given up, with " UINT64_FORMAT " messages",
+				 errmsg("qlog: " UINT64_FORMAT " entries from " UINT64_FORMAT " on were given up, with at least " UINT64_FORMAT " messages",
 						refused_start->entries, refused_start->seq, refused_start->messages),
-				 errdetail("Their bytes are kept in files *.cut." UINT64_FORMAT " beside the logs; joint work that the WAL holds was restored.",
+				 errdetail("The old bytes are kept in files *.cut." UINT64_FORMAT " beside the logs. All other entries were kept.",
 						   refused_start->seq)));
+	else if (refused_start->messages > 0)
+		ereport(WARNING,
+				(errcode(ERRCODE_DATA_CORRUPTED),
+				 errmsg("qlog: at least " UINT64_FORMAT " messages were given up with the missing work", refused_start->messages)));
+	if (refused_start->split_entries > 0)
+		ereport(WARNING,
+				(errcode(ERRCODE_DATA_CORRUPTED),
+				 errmsg("qlog: " UINT64_FORMAT " commits were kept without some of their messages", refused_start->split_entries),
+				 errdetail("Their other messages, their answers and their rows stand.")));
 	for (uint32 i = 0; i < Min(refused_start->nruns, LOGGED_MAX); i++)
 	{
 		const QlogRun *run = &refused_start->runs[i];
@@ -89,7 +121,7 @@ refused_start_log_losses(const QlogRefusedStart *refused_start)
 							(int) queue_len, queue, (int) name_len, name, run->first, run->end - 1)));
 		else
 			ereport(LOG,
-					(errmsg("qlog: given up: partition number " UINT64_FORMAT ", which was younger, positions " UINT64_FORMAT " to " UINT64_FORMAT,
+					(errmsg("qlog: given up: partition number " UINT64_FORMAT ", whose creation is lost, positions " UINT64_FORMAT " to " UINT64_FORMAT,
 							run->partition, run->first, run->end - 1)));
 	}
 }
@@ -101,10 +133,20 @@ qlog_refused_start_end(const QcRecover *recover, QcStatus status)
 
 	refused_start->seq = recover->given_seq;
 	refused_start->entries = recover->given_entries;
+	refused_start->split_entries = recover->split_entries;
 	refused_start->logs = recover->given_logs;
 	refused_start->possible = status != QC_OK && recover->refused;
 	if (status == QC_OK)
+		refused_start_log_files(recover);
+	if (status == QC_OK && recover->follower == NULL)
 		refused_start_log_losses(refused_start);
+}
+
+void
+qlog_refused_start_promoted(const QcRecover *recover)
+{
+	qlog_shared->refused_start.split_entries = recover->split_entries;
+	refused_start_log_losses(&qlog_shared->refused_start);
 }
 
 bool

@@ -26,6 +26,9 @@ extern void qlog_refused_start_run(void *context, uint64_t partition, uint64_t f
 /* After a start: complete the report, and log the losses if the start has succeeded. */
 extern void qlog_refused_start_end(const QcRecover *recover, QcStatus status);
 
+/* A follower knows its losses only when it has folded the whole stash, so they are logged at its promotion. */
+extern void qlog_refused_start_promoted(const QcRecover *recover);
+
 /* Is the gate closed because the last start has failed? */
 extern bool qlog_refused_start_stands(void);
 

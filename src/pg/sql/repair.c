@@ -1,6 +1,8 @@
 /*
  * repair.c
- *		qlog_repair: giving up the unreadable messages of a queue so that it can serve again.
+ *		qlog_repair: restoring or giving up the unreadable messages of a queue.
+ *
+ * First the records that the WAL still has are written back. If damage remains:
  *
  * 1. The queue is put out of service, so that it cannot change, and its log is verified.
  *
@@ -33,6 +35,7 @@
 #include "pg/log/flush.h"
 #include "pg/log/heartbeat.h"
 #include "pg/damage/damage.h"
+#include "pg/damage/from_wal.h"
 #include "pg/damage/refused_start.h"
 #include "pg/damage/verify.h"
 #include "pg/shared/gate.h"
@@ -41,6 +44,8 @@
 #include "pg/sql/repair_start.h"
 
 #include "core/apply/repair.h"
+#include "core/checkpoint/rouse.h"
+#include "core/delivery/finish.h"
 
 #define ITEMS_MAX	512			/* lost ranges of one entry */
 #define LOW_WATER_MS	100		/* between checks of the low-water mark */
@@ -84,21 +89,72 @@ repair_put_place(const Repair *repair, const QcFinding *finding, const char *act
 	tuplestore_putvalues(repair->result->setResult, repair->result->setDesc, values, nulls);
 }
 
-/* Emit a row for a range of messages that cannot be read. */
+/* Is the message no loss, because every group has finished it and its queue keeps no such messages? */
+static bool
+repair_is_finished(uint64 id, uint64 position)
+{
+	QcPartition *partition;
+	QcHolders	found = {.unfinished = true};
+
+	qlog_lock_state();
+	(void) qc_rouse_id(qlog_state, id, NULL);
+	partition = qc_resident_by_id(qlog_state, id);
+	if (partition != NULL && partition->side == QC_SIDE_NONE &&
+		QC_AT(qlog_state, QcQueue, partition->queue)->options.value[QC_OPT_CONSUMED_RETENTION] == 0)
+		qc_finish_holders(qlog_state, partition, position, &found);
+	qlog_unlock_state();
+	return !found.unfinished && !found.unsettled;
+}
+
+/* Emit a row for messages that cannot be read. Finished ones are not counted. */
 static void
-repair_put_missing(const Repair *repair, const QlogMissing *missing)
+repair_put_unreadable(const Repair *repair, const QlogMissing *run, bool is_finished)
 {
 	Datum		values[8];
-	bool		nulls[8] = {false, true, true, true, false, false, false, false};
+	bool		nulls[8] = {false, true, true, true, false, false, is_finished, false};
 	char		name[QLOG_NAME_MAX];
-	uint16		len = qlog_verify_partition(missing->partition, name);
+	uint16		len = qlog_verify_partition(run->partition, name);
+	const char *action = repair->dry_run ? "messages cannot be read: would be given up" : "messages could not be read: given up";
 
 	values[0] = qlog_text_datum(repair->name.text, repair->name.len);
 	values[4] = qlog_text_datum(name, len);
-	values[5] = Int64GetDatum((int64) missing->first);
-	values[6] = Int64GetDatum((int64) (missing->end - missing->first));
-	values[7] = CStringGetTextDatum(repair->dry_run ? "messages cannot be read: would be given up" :
-									"messages could not be read: given up");
+	values[5] = Int64GetDatum((int64) run->first);
+	values[6] = Int64GetDatum((int64) (run->end - run->first));
+	values[7] = CStringGetTextDatum(is_finished ? psprintf(UINT64_FORMAT " finished messages cannot be read: no loss", run->end - run->first) : action);
+	tuplestore_putvalues(repair->result->setResult, repair->result->setDesc, values, nulls);
+}
+
+/* Emit the rows of all messages that cannot be read. The state must still have them. */
+static void
+repair_put_missing(const Repair *repair)
+{
+	for (uint32 i = 0; i < repair->verify.nmissing; i++)
+	{
+		const QlogMissing *missing = &repair->verify.missing[i];
+		QlogMissing run = *missing;
+
+		for (; run.first < missing->end; run.first = run.end)
+		{
+			bool		is_finished = repair_is_finished(run.partition, run.first);
+
+			run.end = run.first + 1;
+			while (run.end < missing->end && repair_is_finished(run.partition, run.end) == is_finished)
+				run.end++;
+			repair_put_unreadable(repair, &run, is_finished);
+			CHECK_FOR_INTERRUPTS();
+		}
+	}
+}
+
+/* Emit a row about the whole queue. */
+static void
+repair_put_note(const Repair *repair, const char *text)
+{
+	Datum		values[8];
+	bool		nulls[8] = {false, true, true, true, true, true, true, false};
+
+	values[0] = qlog_text_datum(repair->name.text, repair->name.len);
+	values[7] = CStringGetTextDatum(text);
 	tuplestore_putvalues(repair->result->setResult, repair->result->setDesc, values, nulls);
 }
 
@@ -141,6 +197,70 @@ repair_verify_queue(Repair *repair)
 	qlog_verify_count(&repair->verify, repair->queue.log);
 	qlog_verify_log(&repair->verify, repair->queue.log);
 	qlog_verify_queue(&repair->verify, repair->queue.id);
+}
+
+/* Count a hole's records as read, so that a dry run announces only what the repair would lose. */
+static void
+repair_assume_refilled(QlogVerify *verify, const QcFilling *filling)
+{
+	QcRecord	record;
+
+	for (uint32_t at = 0; qc_filling_next(filling, &at, &record);)
+		if (!qlog_verify_record(verify, record.partition, record.first, record.count))
+			ereport(ERROR,
+					(errcode(ERRCODE_OUT_OF_MEMORY),
+					 errmsg("out of memory")));
+}
+
+/* Drop the finding of a hole that is refilled, and emit a row for the hole instead. */
+static void
+repair_put_hole(Repair *repair, const QcHole *hole)
+{
+	QlogVerify *verify = &repair->verify;
+	QcFinding	place = {.log = hole->log, .file = hole->file, .position = hole->position, .bytes = hole->end - hole->position,
+		.text = "records are missing"};
+	uint32		kept = 0;
+
+	for (uint32 i = 0; i < verify->nfindings; i++)
+	{
+		const QcFinding *finding = &verify->findings[i];
+
+		if (finding->file == hole->file && finding->position >= hole->position && finding->position < hole->end)
+			strlcpy(place.text, finding->text, sizeof(place.text));
+		else
+			verify->findings[kept++] = *finding;
+	}
+	verify->nfindings = kept;
+	repair_put_place(repair, &place, repair->dry_run ? "would be restored from the WAL" : "restored from the WAL, bytes kept beside");
+}
+
+/* Write back the records that the WAL still has, and find out what is damaged afterwards. Returns true if it had any. */
+static bool
+repair_from_wal(Repair *repair)
+{
+	QlogVerify *verify = &repair->verify;
+	QcRefill   *refill = qlog_from_wal_find(verify);
+	bool		has_any = false;
+
+	for (uint32 i = 0; i < refill->nholes; i++)
+	{
+		const QcHole *hole = &refill->holes[i];
+
+		if (qc_refill_choice(hole) == NULL)
+			continue;
+		has_any = true;
+		if (!repair->dry_run)
+			qlog_from_wal_write(refill, hole);
+		repair_assume_refilled(verify, qc_refill_choice(hole));
+		repair_put_hole(repair, hole);
+	}
+	if (!has_any)
+		return false;
+	qc_intervals_sort(&verify->cover);
+	qlog_verify_queue(verify, repair->queue.id);
+	if (!repair->dry_run)
+		qlog_damage_forget(repair->queue.log, QLOG_DAMAGE_ALL);
+	return true;
 }
 
 /* Step 2: log n ranges of messages as lost, in one entry that the caller flushes. */
@@ -271,6 +391,7 @@ repair_run_steps(Repair *repair)
 	/* Verify again once the queue can no longer change. */
 	repair_stop_queue(repair);
 	repair_verify_queue(repair);
+	repair_put_missing(repair);
 	QLOG_STOP("repair-after-verify");
 	for (uint32 i = 0; i < verify->nmissing; i += ITEMS_MAX)
 		repair_log_lost(repair, verify->missing + i, Min(ITEMS_MAX, verify->nmissing - i));
@@ -295,6 +416,7 @@ qlog_repair(PG_FUNCTION_ARGS)
 {
 	Repair		repair = {.result = (ReturnSetInfo *) fcinfo->resultinfo};
 	bool		damaged;
+	bool		is_refilled;
 
 	qlog_admin_check(fcinfo, QLOG_SUPERUSERS);
 	repair.dry_run = PG_ARGISNULL(ARG_DRY_RUN) || PG_GETARG_BOOL(ARG_DRY_RUN);
@@ -316,10 +438,12 @@ qlog_repair(PG_FUNCTION_ARGS)
 	qlog_verify_begin(&repair.verify, true, "repair");
 	damaged = repair_queue_is_damaged(repair.queue.id);
 	repair_verify_queue(&repair);
+	is_refilled = (repair.verify.nfindings > 0 || repair.verify.nmissing > 0) && repair_from_wal(&repair);
 	if (!repair.dry_run && (damaged || repair.verify.nfindings > 0 || repair.verify.nmissing > 0))
 		repair_run_steps(&repair);
 	else
 	{
+		repair_put_missing(&repair);
 		for (uint32 i = 0; i < repair.verify.nfindings; i++)
 		{
 			const QcFinding *finding = &repair.verify.findings[i];
@@ -328,18 +452,11 @@ qlog_repair(PG_FUNCTION_ARGS)
 							 "bytes would be kept beside, the place mended" : "would be left as it is");
 		}
 	}
-	for (uint32 i = 0; i < repair.verify.nmissing; i++)
-		repair_put_missing(&repair, &repair.verify.missing[i]);
-	if (repair.verify.nfindings == 0 && repair.verify.nmissing == 0 && damaged)
-	{
-		Datum		values[8];
-		bool		nulls[8] = {false, true, true, true, true, true, true, false};
-
-		values[0] = qlog_text_datum(repair.name.text, repair.name.len);
-		values[7] = CStringGetTextDatum(repair.dry_run ? "nothing is damaged any more: would be in service again" :
-										"nothing is damaged any more: in service again");
-		tuplestore_putvalues(repair.result->setResult, repair.result->setDesc, values, nulls);
-	}
+	if (damaged && repair.verify.nfindings > 0)
+		repair_put_note(&repair, "the number of messages is a lower bound: the start could not read which messages the damaged bytes held");
+	else if (damaged && repair.verify.nmissing == 0 && !is_refilled)
+		repair_put_note(&repair, repair.dry_run ? "nothing is damaged any more: would be in service again" :
+						"nothing is damaged any more: in service again");
 	qlog_verify_end(&repair.verify);
 	return (Datum) 0;
 }

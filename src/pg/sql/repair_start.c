@@ -58,10 +58,16 @@ repair_put_summary(ReturnSetInfo *result, const QlogRefusedStart *refused_start,
 								   dry_run ? "would go on" : "go on", dry_run ? "would be" : "are"));
 	if (refused_start->seq == 0)
 		return;
+	if (refused_start->split_entries > 0)
+		repair_put_action(result, values, nulls,
+						  psprintf(UINT64_FORMAT " commits %s without some of their messages: their other messages, answers and rows stand",
+								   refused_start->split_entries, dry_run ? "would be kept" : "were kept"));
+	repair_put_action(result, values, nulls,
+					  "the number of messages is a lower bound: a message in the damaged bytes is counted only if a later entry shows its position");
 	nulls[6] = false;
 	values[6] = Int64GetDatum((int64) refused_start->messages);
 	repair_put_action(result, values, nulls,
-					  psprintf(UINT64_FORMAT " entries from number " UINT64_FORMAT " on, in all logs: %s, the bytes kept as *.cut." UINT64_FORMAT,
+					  psprintf(UINT64_FORMAT " entries from number " UINT64_FORMAT " on cannot be read, and the WAL lacks them: %s, the bytes kept as *.cut." UINT64_FORMAT,
 							   refused_start->entries, refused_start->seq, dry_run ? "would be given up" : "given up", refused_start->seq));
 }
 
@@ -84,7 +90,7 @@ repair_put_run(ReturnSetInfo *result, const QlogRun *run, bool dry_run)
 	values[5] = Int64GetDatum((int64) run->first);
 	values[6] = Int64GetDatum((int64) (run->end - run->first));
 	repair_put_action(result, values, nulls,
-					  known ? action : psprintf("%s, of partition number " UINT64_FORMAT ", which is younger than the checkpoint", action, run->partition));
+					  known ? action : psprintf("%s, of partition number " UINT64_FORMAT ", whose creation is lost", action, run->partition));
 }
 
 /* Wait until the gate opens. Raises an error if the start fails again. */

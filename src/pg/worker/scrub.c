@@ -217,7 +217,7 @@ scrub_note_missing(Scrub *scrub, uint64 queue)
 				 errmsg("qlog: messages of a queue are in no file"),
 				 errdetail("Log " UINT64_FORMAT ", partition \"%.*s\": " UINT64_FORMAT " messages from position " UINT64_FORMAT " on.",
 						   scrub->log, (int) len, name, missing->end - missing->first, missing->first),
-				 errhint("The view qlog_damage names the queue. Restore the file before consumers reach the messages, or discard the messages with qlog_repair().")));
+				 errhint("The view qlog_damage names the queue. Restore the file before consumers reach the messages, or call qlog_repair(), which restores what the WAL has and discards the rest.")));
 	}
 }
 

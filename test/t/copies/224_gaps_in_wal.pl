@@ -80,12 +80,11 @@ QlogCopy::directory("$images/directory", "$images/misfit/qlog");
 foreach my $signal ('', 'recovery.signal')
 {
 	$copy = rolled('misfit', $x, $signal, 'qlog.allow_gap = on');
-	$copy->wait_until(sub { QlogCopy::error($copy) ne '' }, 'the refusal');
-	like(QlogCopy::error($copy), qr/HINT: .*qlog_repair\(NULL\)/, 'an entry that rests on missing work is refused');
-	$copy->sql('select from qlog_repair(NULL, dry_run => false)');
+	is(QlogCopy::depths($copy), 'new=0 q=119', 'an entry that rests on missing work costs no other queue its later work');
+	ok($copy->log_contains('at least 1 messages were given up'), 'and its message is counted');
 	$copy->append_conf('postgresql.conf', 'qlog.allow_gap = off');
 	$copy->restart;
-	is(QlogCopy::depths($copy), 'new=0 q=115', 'the repair keeps all work before it, and the definitions');
+	is(QlogCopy::depths($copy), 'new=0 q=119', 'the next start needs no permission');
 	QlogCopy::discard($copy);
 }
 

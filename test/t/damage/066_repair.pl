@@ -98,7 +98,7 @@ $node->sql("select queue_unsubscribe('a', 'audit')");
 
 # Repair: first what would be done, then it is done.
 my $before = slurp_file($file);
-like($node->sql("select action from qlog_repair('a')"), qr/would be kept beside.*would be given up/s, 'dry run: says what would be done');
+like($node->sql("select action from qlog_repair('a')"), qr/would be given up.*would be kept beside/s, 'dry run: says what would be done');
 is(slurp_file($file), $before, 'and does nothing');
 $rows = $node->sql("select queue, file, partition, first_position, messages, action from qlog_repair('a', false)");
 like($rows, qr/^a\|\Q$name\E\|\|\|\|.*kept beside/m, 'repair: the place');
@@ -246,7 +246,7 @@ is($node->sql("select count(*) from qlog_verify('short')"), '0', 'cut at a recor
 $node->stop;
 
 # Damage above the mark, in the file that is written to: recovery puts the queue out of service, and finds the place again at every
-# start until it is repaired. A message alone in its entry, and one of an entry with others.
+# start until it is repaired. The WAL has message 10, which is of a joint entry, but not message 5.
 my $late = QlogNode->started('late', conf => [ "qlog.checkpoint_timeout = '1h'", 'qlog.snapshot_interval = 0', 'qlog.compression_level = 0' ]);
 $late->sql(q{create table t(n int); select queue_create('e'); select queue_create('f')});
 $late->stop;
@@ -271,16 +271,16 @@ is($late->sql(q{select queue, file, needed from qlog_damage}), 'e|qlog/q1/r00000
 $late->kill9_everything;
 $late->start;
 is($late->sqlstate("select * from queue_peek('e')"), 'XX001', 'above the mark: and again');
-$rows = $late->sql("select count(*) filter (where file is not null), sum(messages) from qlog_repair('e', false)");
-is($rows, '2|1', 'above the mark: two places, and the message of which something is known');
+$rows = $late->sql("select count(file), sum(messages), count(*) filter (where action ~ 'lower bound') from qlog_repair('e', false)");
+is($rows, '1||1', 'above the mark: one place is left, whose message cannot be counted, and a row says so');
 sub late_shown { return $late->sql(q{select string_agg(payload->>'n', ',' order by "position") from queue_peek('e', batch => 100)}) }
-is(late_shown(), all_but(15, 5 => 1, 10 => 1), 'above the mark: the rest is there');
+is(late_shown(), all_but(15, 5 => 1), 'above the mark: the rest is there');
 $late->sql(q{select queue_push('e', json_build_object('n', 16)::text)});
 foreach my $how ('kill9_everything', 'stop')
 {
 	$late->$how;
 	$late->start;
-	is(late_shown(), all_but(16, 5 => 1, 10 => 1), "above the mark: $how");
+	is(late_shown(), all_but(16, 5 => 1), "above the mark: $how");
 	is($late->sql("select count(*) from qlog_verify(deep => true)"), '0', "above the mark: $how: sound");
 }
 is($late->sql(q{select count(*) from queue_pop('f', 10)}), '4', 'above the mark: the other queue has all of it');

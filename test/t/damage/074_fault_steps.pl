@@ -111,7 +111,7 @@ foreach my $fault ('create=ENOSPC, extend=ENOSPC', 'truncate=EIO')
 		$node->restart;
 		$node->sql('select * from qlog_repair(NULL, false)') if defined $node->sqlstate("select * from queue_peek('$queue')");
 	}
-	is(shown($queue), '1,2', "start, $fault: without it what stands in front is served");
+	is(shown($queue), '1,2,3', "start, $fault: without it the commits before and behind the damage are served");
 	is($node->sql("select count(*) from qlog_verify('$queue', true)"), '0', "start, $fault: sound");
 }
 ok(!$node->log_contains('PANIC'), 'the server did not end');

@@ -48,10 +48,9 @@ my ($rc, $out, $err) = $node->psql('postgres', "select * from queue_peek('b')");
 like($err, qr/qlog is out of service.*q0\/r00000001\.qlog at byte \d+.*HINT:.*qlog_repair\(NULL\)/s, 'the start is refused, and the hint names the way out');
 my $rows = $node->sql('select queue, file, partition, first_position, messages, action from qlog_repair(NULL)');
 like($rows, qr{^\|qlog/q0/r00000001\.qlog\|\|\|\|the start is refused: entry \d+ was durable and is damaged}m, 'dry run: the reason');
-my ($entries, $seq) = $rows =~ /^\|\|\|\|\d+\|(\d+) entries from number (\d+) on, in all logs: would be given up, the bytes kept as \*\.cut\.\d+$/m;
-cmp_ok($entries, '>=', 5, 'dry run: entries');
-like($rows, qr/^a\|\|p\|4\|2\|messages would be given up$/m, 'dry run: messages of a');
-like($rows, qr/^\|\|\|3\|1\|messages would be given up, of partition number \d+, which is younger than the checkpoint$/m, 'dry run: a new partition');
+my ($seq) = $rows =~ /^\|\|\|\|0\|1 entries from number (\d+) on cannot be read, and the WAL lacks them: would be given up, the bytes kept as \*\.cut\.\d+$/m;
+ok($seq, 'dry run: one entry, and no message');
+like($rows, qr/the number of messages is a lower bound: a message in the damaged bytes/, 'dry run: why that is a lower bound');
 is(contents(), $contents, 'dry run: nothing has changed');
 $node->sql('create role nobody');
 is($node->sqlstate('set role nobody; select * from qlog_repair(NULL)'), '42501', 'not for everybody');
@@ -61,12 +60,11 @@ is($node->sql(q{select state, value from qlog_stat_server, qlog_metrics where me
 
 my $mark = -s $node->logfile;
 $rows = $node->sql('select queue, partition, first_position, messages, action from qlog_repair(NULL, false)');
-like($rows, qr/^a\|p\|4\|2\|messages given up\nb\|p\|3\|1\|messages given up$/m, 'given up: by queue and partition, without the message that the WAL has');
-is(shown('a'), 'a1,a2,a3', 'what stood in front is there, and the answer that is lost is forgotten');
-is(shown('b'), 'b1,b2,b3,joint', 'of what stood behind, what the WAL holds has come back');
+unlike($rows, qr/messages given up/, 'no message is given up');
+is(shown('a'), 'a1,a2,a3,a4,a5', 'only the answer that is lost is forgotten');
+is(shown('b'), 'b1,b2,b3,b4,joint', 'what stood behind it is kept');
 is($node->sql('select count(*) from t'), '1', 'as its table');
-ok($node->log_contains("$entries entries from $seq on were given up", $mark), 'the log says so');
-ok($node->log_contains('given up: queue "a", partition "p", positions 4 to 5', $mark), 'and lists the messages');
+ok($node->log_contains("1 entries from $seq on were given up", $mark), 'the log says so');
 ok(scalar(glob "$q0.cut.$seq"), 'the bytes are kept');
 is($node->sql('select count(*) from qlog_verify(deep => true)'), '0', 'the logs are sound');
 $node->sql(q{select queue_push('a', '"a6"', 'p'); select queue_push('b', '"other"', 'other')});
@@ -74,7 +72,7 @@ foreach my $how ('kill9_everything', 'stop')
 {
 	$node->$how;
 	$node->start;
-	is(shown('a') . ';' . shown('b'), 'a1,a2,a3,a6;b1,b2,b3,joint', "$how: the same after a restart, without a grant");
+	is(shown('a') . ';' . shown('b'), 'a1,a2,a3,a4,a5,a6;b1,b2,b3,b4,joint', "$how: the same after a restart, without a grant");
 }
 
 # A log is gone. Its queue is out of service alone, until it is repaired.
@@ -86,15 +84,15 @@ is($node->sqlstate("select * from queue_peek('a')"), 'XX001', 'a log is gone: re
 like($node->sql('select action from qlog_repair(NULL)'), qr/log directory that the checkpoint expects does not exist\n1 logs would go on in new files/, 'a log is gone: dry run');
 ok(!-e "$dir/qlog/q$log", 'a log is gone: nothing has changed');
 $node->sql('select * from qlog_repair(NULL, false)');
-is(shown('a'), 'a1,a2,a3,a6', 'a log is gone: the other queue serves');
+is(shown('a'), 'a1,a2,a3,a4,a5,a6', 'a log is gone: the other queue serves');
 is($node->sqlstate("select queue_push('b', '1')"), 'XX001', 'a log is gone: its queue is out of service');
 $node->sql(q{select queue_push('a', '"a7"', 'p')});
 $node->kill9_everything;
 $node->start;
-is(shown('a'), 'a1,a2,a3,a6,a7', 'a log is gone: the next start goes on');
+is(shown('a'), 'a1,a2,a3,a4,a5,a6,a7', 'a log is gone: the next start goes on');
 is($node->sqlstate("select queue_push('b', '1')"), 'XX001', 'a log is gone: also after a crash');
 $rows = $node->sql("select partition, first_position, messages, action from qlog_repair('b', false) where messages is not null");
-like($rows, qr/^p\|0\|3\|/m, 'a log is gone: its messages are given up by name');
+like($rows, qr/^p\|0\|5\|/m, 'a log is gone: its messages are given up by name');
 is(shown('b'), '', 'a log is gone: nothing is left of them');
 $node->sql(q{select queue_push('b', '"again"', 'p')});
 foreach my $how ('kill9_everything', 'stop')

@@ -83,8 +83,8 @@ foreach my $loss (sort keys %losses)
 		}
 		else
 		{
-			is(QlogCopy::depths($copy), $loss eq 'a truncated file' ? 'other=0 q=500' : 'other=0 q=0',
-				'the repair goes back to the state before the loss');
+			is(QlogCopy::depths($copy), $loss eq 'a truncated file' ? 'other=2 q=500' : 'other=2 q=0',
+				'the repair keeps the later work of the other queue');
 		}
 		QlogCopy::discard($copy);
 	}
@@ -100,11 +100,10 @@ my $cut = damaged("$images/last", sub {
 
 		truncate $file, index(slurp_file($file), '"last"') or die $!;
 	}, original => 1);
-like(QlogCopy::error($cut), qr/55000: .*older than the database, or incomplete/s, 'a log that lacks its last sync is refused');
+like(QlogCopy::error($cut), qr/XX001: .*was durable.*qlog_repair\(NULL\)/s, 'a log that lacks its last sync is refused');
 is(QlogCopy::fingerprint($cut->qlog_dir), $cut->{files}, 'and stays as it is');
-$cut->sql('alter system set qlog.allow_gap = on; select pg_reload_conf()');
-$cut->wait_until(sub { QlogCopy::error($cut) eq '' }, 'the start');
-is(QlogCopy::depths($cut), 'other=2 q=1000', 'the gap can be given up');
+$cut->sql('select from qlog_repair(NULL, dry_run => false)');
+is(QlogCopy::depths($cut), 'other=2 q=1000', 'its entry can be given up');
 QlogCopy::discard($cut);
 
 done_testing();

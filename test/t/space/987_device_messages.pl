@@ -137,10 +137,10 @@ unmount($node->log_dir($gone));
 $node->start;
 is($node->sqlstate('select count(*) from qlog_messages'), 'XX001', 'the start is refused');
 my $losses = 'where first_position is not null';
-is($node->sql("select queue, first_position, messages from qlog_repair(NULL) $losses"), 'q1|2|6', 'the dry run counts only what the WAL lacks');
-is($node->sql("select queue, first_position, messages from qlog_repair(NULL, false) $losses"), 'q1|2|6', 'so does the repair');
-is($node->sql(qq{select string_agg(payload::text, ' ' order by "position") from queue_peek('$_->[0]', batch => 100)}), $_->[1], "$_->[0] has all others")
-  foreach [ q1 => '0 1' ], [ q2 => '0 1 2 3 4 5 6' ];
+is($node->sql("select queue, first_position, messages from qlog_repair(NULL) $losses"), '', 'the dry run counts no message of the other queues');
+is($node->sql("select queue, first_position, messages from qlog_repair(NULL, false) $losses"), '', 'nor does the repair');
+is($node->sql(qq{select string_agg(payload::text, ' ' order by "position") from queue_peek('$_->[0]', batch => 100)}), $_->[1], "$_->[0] has all its messages")
+  foreach [ q1 => '0 1 2 3 4 5 6 7' ], [ q2 => '0 1 2 3 4 5 6' ];
 $node->stop;
 
 # ---- a log outside PGDATA ----
