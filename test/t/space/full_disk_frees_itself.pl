@@ -96,6 +96,12 @@ sub consume_on_tight_disk
 	return;
 }
 
+sub remove_ballast
+{
+	unlink map { QlogSmallDisk::directory() . "/$_" } qw(ballast tight greedy);
+	return;
+}
+
 # The ballast stays, so only the backlog's space can bring the pushes back. The disk then has less than 80% in use.
 sub frees_itself_ok
 {
@@ -107,8 +113,7 @@ sub frees_itself_ok
 	is($node->sql($contents), $expected, "$what: the other queue has all its messages");
 	$node->wait_until(sub { snapshots() }, 'a snapshot');
 	$node->poll_sql(q{select count(*) = 0 from qlog_stat_workers where last_error <> ''});
-	unlink map { QlogSmallDisk::directory() . "/$_" } qw(ballast tight greedy);
-	return;
+	return remove_ballast();
 }
 
 my $expected;
@@ -144,11 +149,20 @@ fill_disk_after(sub { });
 frees_itself_ok('a backlog that was consumed before a restart', $expected);
 
 # The worst moment for a crash: the old snapshot is gone, and the new one is not begun.
-make_backlog();
+# If reclaim happens to free another file first, the new snapshot fits beside the old one, and the case is repeated.
 configure(debug_stop => 'snapshot-after-giving-up');
 my $mark = -s $node->logfile;
-consume_on_tight_disk();
-$node->wait_until(sub { $node->log_contains('stopped at "snapshot-after-giving-up"', $mark) }, 'the last snapshot to go');
+my $has_stopped = sub { $node->log_contains('stopped at "snapshot-after-giving-up"', $mark) };
+$node->wait_until(
+	sub {
+		remove_ballast();
+		$node->poll_sql('select not pushes_refused from qlog_stat_log');
+		make_backlog();
+		consume_on_tight_disk();
+		$node->wait_until(sub { $has_stopped->() || $node->sql("select disk_free > 32 * $MB from qlog_stat_log") eq 't' }, 'the snapshot or the backlog to go');
+		return $has_stopped->();
+	},
+	'the last snapshot to go');
 is(scalar(snapshots()), 0, 'no snapshot is left');
 $node->sql('alter system reset qlog.debug_stop');
 $node->kill9_everything;
@@ -170,7 +184,7 @@ consume_on_tight_disk();
 $node->poll_sql(q{select last_error like '%wrong checksum%' from qlog_stat_workers where role = 'checkpointer'});
 ok(!$node->log_contains($given_up, $mark), 'a damaged store keeps its snapshot');
 $node->kill9_everything;
-QlogSmallDisk::drop_ballast($_) foreach qw(ballast tight);
+remove_ballast();
 $node->start;
 is($node->sql($contents), $expected, 'from which a start restores all messages');
 is($node->sql('select * from qlog_verify(deep => true)'), '', 'the logs have no damage');
