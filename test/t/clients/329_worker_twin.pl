@@ -28,6 +28,7 @@ our %orms;
 END { local $?; $_->kill_kill(grace => 1) foreach grep { defined } @workers, $pooler; }
 
 my $primary = QlogNode->started('primary', init => { allows_streaming => 1 }, conf => ['max_connections = 100']);
+$primary->reset_settings->restart;
 $primary->sql(q{
 	create table job (id serial, queue text, key text, kind text, pause int);
 	create table done (id int, turn serial);
