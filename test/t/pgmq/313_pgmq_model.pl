@@ -28,6 +28,7 @@ my $record = "concat_ws('|', msg_id, read_ct, greatest(0, round(extract(epoch fr
   . " last_read_at is not null, enqueued_at, coalesce(message::text, '-'), coalesce(headers::text, '-'))";
 
 my ($node, @databases) = pgmq_sides('create table ledger (n int unique deferrable initially deferred)');
+$node->reset_settings->restart;
 
 $node->safe_psql('ours', q{select queue_create('sync')});
 
