@@ -134,7 +134,10 @@ qlog_store_room_claim(const QcPlan *plan)
 	if (bytes == 0)
 		return true;
 
-	/* Commits that claim at the same moment miss each other's bytes. The margin and the next claim make up for that. */
+	/*
+	 * Commits that claim at the same moment miss each other's bytes. The margin and the next claim
+	 * make up for that.
+	 */
 	needed = room_needed(pg_atomic_read_u64(&qlog_shared->store_base) + qlog_store_room_claimed() + bytes);
 	if (needed > pg_atomic_read_u64(&qlog_shared->store_allocated) && room_open(&file))
 	{
@@ -195,7 +198,10 @@ qlog_store_room_keep(uint64 used, uint64 fulfilled, bool may_grow)
 		allocated = pg_atomic_read_u64(&qlog_shared->store_allocated);
 	}
 
-	/* A commit must not fail for lack of the room for copies, so the base counts only the room that is there. */
+	/*
+	 * A commit must not fail for lack of the room for copies, so the base counts only the room
+	 * that is there.
+	 */
 	if (needed > Max(allocated, used))
 		base -= Min(needed - Max(allocated, used), base - used);
 	pg_atomic_write_u64(&qlog_shared->store_base, base);

@@ -61,7 +61,10 @@ divert_check_room(QsStore *store, const char *path, QcError *err)
 
 	qs_size(store, &used, &limit);
 
-	/* The first store will need no room for a further checkpoint. But a full disk would not give it back if the copy fails. */
+	/*
+	 * The first store will need no room for a further checkpoint. But a full disk would not give
+	 * it back if the copy fails.
+	 */
 	if (rc == 0 && !divert_has_room(path, used) && !qlog_disk_short())
 		qlog_store_room_release();
 	if (rc == 0 && !divert_has_room(path, used))

@@ -77,7 +77,10 @@ qlog_renew_store(QlogWorker *worker, QsStore **store)
 	QcError		err;
 	QcStatus	status;
 
-	/* The store of a base backup must not change, and its second store may already have deleted rows. */
+	/*
+	 * The store of a base backup must not change, and its second store may already have deleted
+	 * rows.
+	 */
 	if (qlog_backup_runs() || qlog_store_is_diverted())
 	{
 		paused_at = began;
