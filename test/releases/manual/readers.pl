@@ -82,13 +82,13 @@ await once(service.listen(0, '127.0.0.1'), 'listening');
 process.env.EMBED_URL = `http://127.0.0.1:${service.address().port}`;
 JS
 
-# The second of three messages is damaged, below the checkpoint.
+# The second of three messages is damaged, below the checkpoints of qlog and of PostgreSQL, so the WAL cannot restore it.
 sub damage_audit
 {
 	my ($node) = @_;
 
 	$node->safe_psql('shop', qq{select queue_push('audit', '"$_"')}) foreach qw(first second third);
-	$node->safe_psql('shop', 'select qlog_checkpoint(true)');
+	$node->safe_psql('shop', 'select qlog_checkpoint(true); checkpoint');
 
 	my ($file) = grep { slurp_file($_) =~ /"second"/ } glob $node->qlog_dir . '/qlog/q*/*.qlog';
 
