@@ -83,7 +83,7 @@ foreach my $fault ('create=ENOSPC, extend=ENOSPC', 'create=EIO', 'extend=EIO', '
 	}
 	else
 	{
-		ok($node->log_contains('FATAL:  could not .* file ".*stash"', $mark), "$fault: a start that cannot keep what the WAL has says so");
+		ok($node->log_contains('FATAL:  could not .* file ".*stash[.0-9A-F]*"', $mark), "$fault: a start that cannot keep what the WAL has says so");
 		$node->append_conf('postgresql.auto.conf', "qlog.debug_fault = ''\n");
 		$node->start;
 	}

@@ -152,7 +152,7 @@ subtest 'damage' => sub {
 	my $hint = hint_of('damage');
 
 	is(as('watcher', 'select distinct queue from qlog_verify()'), "o'q", 'a monitor finds the queue');
-	like(follow($hint =~ s/'queue'/$q/r, 'none'), qr/,1,"messages cannot be read/, 'a superuser sees the message');
+	like(follow($hint =~ s/'queue'/$q/r, 'none'), qr/: would be restored from the WAL"/, 'a superuser sees that nothing is lost');
 	is(hint_of('damage'), $hint, 'which changes nothing');
 	$node->sql("select qlog_repair($q, dry_run => false)");
 	ended('damage', 'with the repair');
