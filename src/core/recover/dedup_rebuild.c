@@ -6,6 +6,8 @@
  * that window that the runs do not cover. A log's records ascend in time, so a binary search finds
  * the first file. The ids of a closed file come from its .qhsh. If that is unusable, and in the
  * active file, the messages are read.
+ *
+ * A queue that is out of service gets all ids that can be read, because a repair reads none.
  */
 #include "core/recover/dedup_rebuild.h"
 
@@ -107,6 +109,8 @@ rebuild_record(QcDedupFiles *dedups, QcReadCache *cache, QcPartition *partition,
 		status = qc_read_message(cache, location, partition->id, p, &message, &created_at, err);
 		if ((status == QC_DAMAGED || status == QC_MISSING) && !rebuild_is_kept(st, partition, p))
 			continue;
+		if (status != QC_OK && QC_AT(st, QcQueue, partition->queue)->damaged)
+			return QC_OK;
 		if (status != QC_OK)
 			return status;
 		if (message.dedup_len == 0)
@@ -128,7 +132,7 @@ rebuild_wanted_partition(QcState *st, uint64_t id, QcPartition **wanted, QcError
 	QcStatus	status;
 
 	*wanted = NULL;
-	if (queue == NULL || !queue->dedup_rebuilt || queue->damaged || queue->state == QC_QUEUE_DEAD)
+	if (queue == NULL || !queue->dedup_rebuilt || queue->state == QC_QUEUE_DEAD)
 		return QC_OK;
 	status = qc_rouse_id(st, id, err);
 	if (status == QC_OK && qc_partition_by_id(st, id)->side != QC_SIDE_DEAD)
@@ -227,13 +231,10 @@ rebuild_spares_sleeper(QcState *st, QcReadCache *cache, uint64_t id, const QcLoc
 	return true;
 }
 
-/*
- * Enter the dedup ids of a file by reading its messages. Damage puts queues out of service and is
- * no error. *followed is cleared if damage kept us from reaching the end of the file.
- */
+/* Enter the dedup ids of a file by reading its messages. Damage puts queues out of service and is no error. */
 static QcStatus
 rebuild_by_messages(QcDedupFiles *dedups, QcReadCache *cache, const QcLog *log, uint64_t file, int64_t since,
-					int64_t now, uint32_t *damaged, bool *followed, QcError *err)
+					int64_t now, uint32_t *damaged, QcError *err)
 {
 	QcState    *st = dedups->st;
 	QcReadWalk	walk = {.log = log->id, .since = since, .file = file, .last_file = file,
@@ -267,7 +268,6 @@ rebuild_by_messages(QcDedupFiles *dedups, QcReadCache *cache, const QcLog *log, 
 	 */
 	if (status == QC_DAMAGED && qc_files_ends_at(cache->files, log->id, file, err->position))
 		status = QC_END;
-	*followed = status != QC_DAMAGED;
 	if (status == QC_DAMAGED)
 	{
 		location.file = walk.file;
@@ -278,6 +278,16 @@ rebuild_by_messages(QcDedupFiles *dedups, QcReadCache *cache, const QcLog *log, 
 	return status == QC_END ? QC_OK : status;
 }
 
+/* Does a queue that is in service need ids from this log? If not, no error in reading it may refuse the start. */
+static bool
+rebuild_serves_anyone(const QcState *st, const QcLog *log)
+{
+	for (const QcQueue *queue = QC_AT(st, QcQueue, st->queues.head); queue != NULL; queue = QC_AT(st, QcQueue, queue->all.next))
+		if (queue->log_id == log->id && queue->dedup_rebuilt && !queue->damaged)
+			return true;
+	return false;
+}
+
 /* Enter the dedup ids of one log from `since` on, file by file, using the .qhsh files where possible. */
 static QcStatus
 rebuild_log(QcDedupFiles *dedups, QcReadCache *cache, const QcLog *log, int64_t since, int64_t now,
@@ -286,20 +296,21 @@ rebuild_log(QcDedupFiles *dedups, QcReadCache *cache, const QcLog *log, int64_t 
 	QcFiles    *files = cache->files;
 	uint64_t   *ids;
 	uint32_t	n;
-	bool		followed = true;
 	QcStatus	status = qc_dir_files(files->io, files->layout, log->id, &ids, &n, err);
 
 	qc_assert(log->dedup_since < now);
 	for (uint32_t i = status == QC_OK ? qc_dedup_first_file(dedups->st, files, log->id, ids, n, since, now) : n;
-		 i < n && status == QC_OK && followed; i++)
+		 i < n && status == QC_OK; i++)
 	{
 		status = ids[i] >= log->file ? QC_NOTFOUND :
 			rebuild_by_hashes(dedups, files, log, ids[i], since, now, err);
 		if (status == QC_NOTFOUND)
-			status = rebuild_by_messages(dedups, cache, log, ids[i], since, now, damaged, &followed, err);
+			status = rebuild_by_messages(dedups, cache, log, ids[i], since, now, damaged, err);
+		if (status != QC_OK && !rebuild_serves_anyone(dedups->st, log))
+			status = QC_OK;
 	}
 	free(ids);
-	return status;
+	return status == QC_OK || rebuild_serves_anyone(dedups->st, log) ? status : QC_OK;
 }
 
 /*
@@ -328,14 +339,12 @@ rebuild_find_windows(QcState *st, int64_t covered, int64_t now)
 		if (log == NULL || queue->state == QC_QUEUE_DEAD || qc_clock_told(st, queue->last_dedup, now) < since)
 			continue;
 		complete = complete && !queue->damaged;
-		if (queue->damaged)
-			continue;
 		queue->dedup_rebuilt = queue->last_dedup >= covered;
 		log->dedup_rebuilt |= queue->dedup_rebuilt;
 		since = qc_clock_earliest(st, since);
 		if (since < log->dedup_since)
 			log->dedup_since = since;
-		qc_dedup_note(st, queue, queue->dedup_rebuilt ? covered : queue->last_dedup);
+		qc_dedup_note(st, queue, queue->dedup_rebuilt && !queue->damaged ? covered : queue->last_dedup);
 		qc_dirty_queue(st, queue);
 	}
 	return complete;
