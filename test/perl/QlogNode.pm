@@ -157,11 +157,12 @@ sub reset_settings
 }
 
 # As in the base class, and lock files that name a process which is gone or a zombie are removed
-# first.
+# first. QLOG_DEFAULTS=1 overrules the settings of the test.
 sub start
 {
 	my ($self, %params) = @_;
 
+	$self->reset_settings if $ENV{QLOG_DEFAULTS};
 	$self->_remove_stale_locks;
 	return $self->SUPER::start(%params);
 }
