@@ -77,6 +77,7 @@ $node->stop;
 $standby->promote;
 my (undef, undef, $err) = $standby->psql('postgres', "\\set VERBOSITY verbose\nselect queue_push('q', '1')", on_error_stop => 0);
 like($err, qr/XX001: qlog is out of service.*replication\/stash\.\w+ at byte $place/s, 'promoted: refused with file and position');
+like($err, qr/HINT:.*set "qlog.allow_gap" to on and reload/, 'promoted: the hint names the step');
 is($standby->sql('select count(*) from t'), '8', 'promoted: the rows are there');
 $standby->sql('alter system set qlog.allow_gap = on');
 $standby->reload;
