@@ -8,7 +8,7 @@ use strict;
 use warnings;
 
 use File::Find ();
-use List::Util qw(max min sum0);
+use List::Util qw(max min);
 use PostgreSQL::Test::Utils;
 use QlogCopy;
 use QlogWire;
@@ -56,7 +56,7 @@ sub work
 			my $n = 1 + keys %$sent;
 			my $key = $queue eq 'keys' ? 'k' . int(rand 50) : 'user ' . int($n / 20);
 			my $dedup = $n % 5 == 0 ? "'id $n'" : 'NULL';
-			my $text = 'x' x rand 80;
+			my $text = rand() < 0.9 ? 'x' x rand 80 : join '', map { chr(97 + rand 26) } 1 .. 3000;
 			my $push = qq{select queue_push('$queue', '{"n": $n, "text": "$text"}', '$key', dedup_id => $dedup)};
 			my $row = "insert into twin values ($n, '$queue')";
 
@@ -213,18 +213,17 @@ sub seq_of
 # The operator
 # ------------------------------------------------------------------------------------------------
 
-sub messages_of { return sum0(split /\n/, $_[0]->sql("select messages from qlog_repair($_[1], $_[2]) where messages is not null and ($_[3])")) }
+sub messages_of { return $_[0]->sql("select coalesce(sum(messages), 0) from qlog_repair($_[1], $_[2])") }
 
 # Repairs a queue, or a refused start if that is NULL. Notes the step, and the messages that the dry run and the repair name.
 sub repair
 {
 	my ($node, $queue, $done) = @_;
-	my $rows = $queue eq 'NULL' ? 'first_position is null' : 'true';
 
 	push @{ $done->{steps} }, $queue eq 'NULL' ? 'repair of the start' : 'repair of a queue';
 	$done->{is_bound} ||= $node->sql("select count(*) from qlog_repair($queue) where action ~ 'lower bound'");
-	$done->{announced} += messages_of($node, $queue, 'true', $rows);
-	$done->{given_up} += messages_of($node, $queue, 'false', $rows);
+	$done->{announced} += messages_of($node, $queue, 'true');
+	$done->{given_up} += messages_of($node, $queue, 'false');
 	return;
 }
 

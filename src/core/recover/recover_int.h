@@ -485,6 +485,9 @@ extern bool qc_lineage_is_foreign(const QcRecovery *rc, const QcWhole *whole);
 /* The seq up to which the witness says that the logs were durable, or 0. The stash's epochs must be known. */
 extern uint64_t qc_gap_witnessed(const QcRecovery *rc);
 
+/* The last seq that the logs must have, because the stash goes on behind it. */
+extern uint64_t qc_gap_needed(const QcRecovery *rc);
+
 /* Note a record of the stash that belongs to this directory and this history. Call it in WAL order. */
 extern void qc_gap_note(QcRecovery *rc, QcWalKind kind, const QcWalEntry *wal);
 

@@ -322,6 +322,28 @@ repair_match_finding(void *context, const QcFinding *finding)
 	return true;
 }
 
+static bool
+repair_take_mendable(void *context, const QcFinding *finding)
+{
+	Recheck    *recheck = context;
+
+	if (!recheck->found && qc_verify_mendable(finding))
+		*recheck = (Recheck) {*finding, true};
+	return true;
+}
+
+/* Verify the file of a finding again, and return whether `visit` has found what it looks for. */
+static bool
+repair_recheck(const Repair *repair, Recheck *recheck, bool (*visit) (void *context, const QcFinding *finding))
+{
+	const QlogVerify *v = &repair->verify;
+	QcVerify	verify = {.files = qlog_files(), .log = recheck->finding.log, .file = recheck->finding.file,
+		.end = recheck->finding.file == v->file ? v->tail : 0, .deep = true, .context = recheck, .finding = visit};
+	QcError		err;
+
+	return qc_verify_file(&verify, &err) == QC_OK && recheck->found;
+}
+
 /*
  * Is the damage still as it was found? Other processes leave the files of a damaged queue alone,
  * but may finish work that they began earlier.
@@ -329,14 +351,7 @@ repair_match_finding(void *context, const QcFinding *finding)
 static bool
 repair_damage_persists(const Repair *repair, const QcFinding *finding)
 {
-	const QlogVerify *v = &repair->verify;
-	Recheck		recheck = {.finding = *finding};
-	QcVerify	verify = {.files = qlog_files(), .log = finding->log, .file = finding->file,
-		.end = finding->file == v->file ? v->tail : 0, .deep = true, .context = &recheck,
-		.finding = repair_match_finding};
-	QcError		err;
-
-	return qc_verify_file(&verify, &err) == QC_OK && recheck.found;
+	return repair_recheck(repair, &(Recheck) {.finding = *finding}, repair_match_finding);
 }
 
 /*
@@ -363,6 +378,23 @@ repair_mend_place(const Repair *repair, const QcFinding *finding)
 	qc_path_file(path, qlog_files()->layout, finding->log, finding->file, "qhsh");
 	(void) qlog_files()->io->unlink(qlog_files()->io->context, path);
 	qc_files_forget(qlog_files(), finding->log, finding->file);
+}
+
+/* Step 4 for all places. A file's header, or its last record, may have hidden more of the same damage. */
+static void
+repair_mend_places(const Repair *repair)
+{
+	const QlogVerify *verify = &repair->verify;
+
+	for (uint32 i = 0; i < verify->nfindings; i++)
+	{
+		Recheck		rest = {.finding = verify->findings[i]};
+		bool		ends_file = i + 1 == verify->nfindings || verify->findings[i + 1].file != rest.finding.file;
+
+		repair_mend_place(repair, &verify->findings[i]);
+		if (ends_file && repair_recheck(repair, &rest, repair_take_mendable))
+			repair_mend_place(repair, &rest.finding);
+	}
 }
 
 /* Step 5: log and flush the entry that puts the queue back into service. */
@@ -400,8 +432,7 @@ repair_run_steps(Repair *repair)
 	QLOG_STOP("repair-after-lost");
 	repair_await_low_water(qlog_newest_seq());
 	QLOG_STOP("repair-after-floor");
-	for (uint32 i = 0; i < verify->nfindings; i++)
-		repair_mend_place(repair, &verify->findings[i]);
+	repair_mend_places(repair);
 	QLOG_STOP("repair-after-mend");
 	repair_log_end(repair);
 	qlog_damage_forget(repair->queue.log, QLOG_DAMAGE_ALL);

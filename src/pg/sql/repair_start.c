@@ -51,6 +51,7 @@ repair_put_summary(ReturnSetInfo *result, const QlogRefusedStart *refused_start,
 {
 	Datum		values[COLUMNS];
 	bool		nulls[COLUMNS] = {true, true, true, true, true, true, true, false};
+	uint64		unlisted = refused_start->messages;
 
 	if (refused_start->logs > 0)
 		repair_put_action(result, values, nulls,
@@ -64,8 +65,15 @@ repair_put_summary(ReturnSetInfo *result, const QlogRefusedStart *refused_start,
 								   refused_start->split_entries, dry_run ? "would be kept" : "were kept"));
 	repair_put_action(result, values, nulls,
 					  "the number of messages is a lower bound: a message in the damaged bytes is counted only if a later entry shows its position");
+
+	/*
+	 * The sum of all rows is the loss, so this one has only the messages that get no row of their
+	 * own.
+	 */
+	for (uint32 i = 0; i < Min(refused_start->nruns, QLOG_REFUSED_START_RUNS); i++)
+		unlisted -= refused_start->runs[i].end - refused_start->runs[i].first;
 	nulls[6] = false;
-	values[6] = Int64GetDatum((int64) refused_start->messages);
+	values[6] = Int64GetDatum((int64) unlisted);
 	repair_put_action(result, values, nulls,
 					  psprintf(UINT64_FORMAT " entries from number " UINT64_FORMAT " on cannot be read, and the WAL lacks them: %s, the bytes kept as *.cut." UINT64_FORMAT,
 							   refused_start->entries, refused_start->seq, dry_run ? "would be given up" : "given up", refused_start->seq));

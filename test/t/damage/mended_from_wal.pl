@@ -112,6 +112,7 @@ my $report = q{select coalesce(queue, '?'), first_position, messages from qlog_r
 my $announced = $node->sql(sprintf $report, 'true');
 
 is($announced, '?|0|2', 'a dry run counts the messages of that key, in the logs and in the WAL');
+is($node->sql('select sum(messages) from qlog_repair(NULL)'), 2, 'each of them once');
 like($node->sql('select action from qlog_repair(NULL)'), qr/^1 commits would be kept without some of their messages.*lower bound/ms, 'and says what it cannot count');
 is($node->sql(sprintf $report, 'false'), $announced, 'one repair gives up just these');
 is(shown($queue) . '; ' . shown($other), '1 2 4 7; 6 8', 'all other work is kept, before and after the checkpoint');
