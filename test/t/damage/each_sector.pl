@@ -12,7 +12,7 @@ use Test::More;
 QlogNode::plain_layout();
 
 my $SECTOR = 512;
-my $node = QlogNode->started('main', init => { allows_streaming => 1 }, conf => [ 'qlog.checkpoint_timeout = 1h', 'qlog.log_flush_interval = 1min' ]);
+my $node = QlogNode->started('main', init => { allows_streaming => 1 }, conf => [ 'qlog.checkpoint_timeout = 1h', 'qlog.log_flush_interval = 3s' ]);
 
 $node->sql(q{select queue_create('q', '{"compression_level": 0}'), queue_create('other')});
 $node->sql('select qlog_checkpoint()');
@@ -44,7 +44,7 @@ foreach my $origin (qw(kill backup))
 {
 	for (my $at = 0; $at < length $bytes; $at += $SECTOR)
 	{
-		my $copy = QlogCopy::of("$origin$at", $origin eq 'kill' ? $node->data_dir : $node->backup_dir . '/base', 'qlog.log_flush_interval = 1s');
+		my $copy = QlogCopy::of("$origin$at", $origin eq 'kill' ? $node->data_dir : $node->backup_dir . '/base');
 		my $what = "$origin, byte $at";
 
 		unlink $copy->qlog_dir . '/pgsql_tmp.qlog_place' if $origin eq 'kill';    # it is the original, not a copy
