@@ -60,6 +60,8 @@ sub work
 			my $push = qq{select queue_push('$queue', '{"n": $n, "text": "$text"}', '$key', dedup_id => $dedup)};
 			my $row = "insert into twin values ($n, '$queue')";
 
+			# Some records span several sectors. They stay readable for the test, which must know whose they are.
+			$push = "set local qlog.compression_level = 0; $push" if length $text > $SECTOR;
 			$run->($_) foreach rand() < 0.3 ? "$row; $push" : ($push, $row);
 			$sent->{$n} = "$queue/$key";
 		}
