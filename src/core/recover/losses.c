@@ -72,13 +72,13 @@ losses_tell_range(const QcRecoverHooks *hooks, const QcInterval *range, const Qc
 	}
 }
 
-/* A follower's promotion empties the queues that do not travel, with or without damage. */
+/* A follower and a base backup lack messages of the queues that do not travel, with or without damage. */
 static bool
 losses_concern(const QcRecovery *rc, uint64_t partition)
 {
 	const QcQueue *queue = qc_partition_queue(rc->r->st, partition);
 
-	return !rc->following || queue == NULL || qc_queue_travels(rc->r->st, queue);
+	return !qc_recover_is_ragged(rc) || queue == NULL || qc_queue_travels(rc->r->st, queue);
 }
 
 void
