@@ -332,6 +332,27 @@ test_growth_without_sync(void)
 	CHECK_U64(size_after_growth(false, false, 1, 1), SMALL);
 }
 
+/* A start has a blank file open when it is created anew. What it writes through that handle must be in the new file. */
+static void
+test_blank_file_stays_the_same(void)
+{
+	const QcIo *io;
+	QcExtend	extend = what_to_make(true);
+	QcHandle	handle;
+	uint8_t		bytes[4];
+
+	begin(1);
+	io = hand.files.io;
+	CHECK_U64(qc_log_extend_io(&hand.files, &extend, &err), QC_OK);
+	CHECK_U64(qc_files_get(&hand.files, 1, 2, true, &handle, &err), QC_OK);
+	CHECK_U64(qc_log_extend_io(&hand.files, &extend, &err), QC_OK);
+	CHECK_U64(io->write(io->context, handle, &(QcIoSlice) {"kept", 4}, 1, QC_FILE_HEADER_SIZE), 0);
+	qc_files_close(&hand.files);
+	hand_read(&hand, 1, 2, QC_FILE_HEADER_SIZE, bytes, sizeof(bytes));
+	CHECK_BYTES(bytes, sizeof(bytes), "kept", 4);
+	end();
+}
+
 /* A file that stands where the next one is to be: one that holds something is never replaced. */
 static void
 test_existing_file_is_not_replaced(void)
@@ -683,6 +704,7 @@ main(void)
 	UNIT_RUN(test_extension_fails_anywhere);
 	UNIT_RUN(test_full_disk);
 	UNIT_RUN(test_growth_without_sync);
+	UNIT_RUN(test_blank_file_stays_the_same);
 	UNIT_RUN(test_existing_file_is_not_replaced);
 	UNIT_RUN(test_created_logs_survive);
 	UNIT_RUN(test_creation_fails_anywhere);
