@@ -10,6 +10,7 @@
 #include "pg/sql/repair_start.h"
 
 #include "miscadmin.h"
+#include "nodes/pg_list.h"
 #include "utils/builtins.h"
 #include "utils/wait_event.h"
 
@@ -101,6 +102,42 @@ repair_put_run(ReturnSetInfo *result, const QlogRun *run, bool dry_run)
 					  known ? action : psprintf("%s, of partition number " UINT64_FORMAT ", whose creation is lost", action, run->partition));
 }
 
+/* List the names that reach another queue than the one that has them. Takes the state lock. */
+static List *
+repair_shared_names(void)
+{
+	QcState    *st = qlog_state;
+	List	   *names = NIL;
+
+	qlog_lock_state_shared();
+	for (const QcQueue *queue = QC_AT(st, QcQueue, st->queues.head); queue != NULL; queue = QC_AT(st, QcQueue, queue->all.next))
+	{
+		const char *name = queue->state == QC_QUEUE_LIVE ? qc_name_at(st, queue->name) : NULL;
+		const QcQueue *found = name == NULL ? NULL : qc_queue_by_name(st, queue->database, name, queue->name_len);
+
+		if (found != NULL && found != queue && found->state == QC_QUEUE_LIVE)
+			names = lappend(names, pnstrdup(name, queue->name_len));
+	}
+	qlog_unlock_state();
+	return names;
+}
+
+/* A later commit may have used a name whose drop or rename is given up. Both queues are kept, and only the operator can choose their names. */
+static void
+repair_put_shared_names(ReturnSetInfo *result)
+{
+	Datum		values[COLUMNS];
+	bool		nulls[COLUMNS] = {false, true, true, true, true, true, true, false};
+	ListCell   *cell;
+
+	foreach(cell, repair_shared_names())
+	{
+		values[0] = qlog_text_datum(lfirst(cell), strlen(lfirst(cell)));
+		repair_put_action(result, values, nulls,
+						  "two queues have this name, because a drop or a rename is lost: after the repair, queue_rename() renames one, and the name then reaches the other");
+	}
+}
+
 /* Wait until the gate opens. Raises an error if the start fails again. */
 static void
 repair_wait_for_start(uint32 failed_starts)
@@ -136,4 +173,5 @@ qlog_repair_start(ReturnSetInfo *result, bool dry_run)
 	repair_put_summary(result, refused_start, dry_run);
 	for (uint32 i = 0; i < Min(refused_start->nruns, QLOG_REFUSED_START_RUNS); i++)
 		repair_put_run(result, &refused_start->runs[i], dry_run);
+	repair_put_shared_names(result);
 }

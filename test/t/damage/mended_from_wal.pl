@@ -121,13 +121,32 @@ $node->kill9_everything;
 $node->start;
 is(shown($queue) . '; ' . shown($other), '1 2 4 7; 6 8', 'the next start agrees');
 
+# A rename is lost, and a later commit has used the old name.
+my ($renamed) = new_queue();
+
+push_each($renamed, '', 1);
+hold_checkpoints();
+$node->sql("select queue_rename('$renamed', 'lost name')");
+push_each($other, '', 9);
+$node->sql('checkpoint');
+$node->sql("select queue_create('$renamed')");
+push_each($renamed, '', 2);
+$node->kill9_everything;
+($system) = grep { slurp_file($_) =~ /lost name/ } glob $node->log_dir(0) . '/*.qlog';
+QlogNode::patch($system, index(slurp_file($system), 'lost name'), "\0" x 9);
+$node->start;
+is($node->sql("select queue from qlog_repair(NULL, $_) where action ~ '^two queues have this name'"), $renamed, "the report names a shared name, dry_run $_")
+  foreach 'true', 'false';
+$node->sql("select queue_rename('$renamed', 'parted')");
+is(join(' ', sort map { shown($_) } $renamed, 'parted'), '1 2', 'a rename brings both queues within reach');
+
 # The file of the low-water mark is written again.
 $node->sql(q{select queue_drop('q1')});
 $node->wait_until(sub { $node->sql('select qlog_checkpoint(true)'); -e $node->qlog_dir . '/FLOOR' }, 'the removal of a log');
 $node->stop;
 QlogNode::patch($node->qlog_dir . '/FLOOR', 0, "\0" x -s $node->qlog_dir . '/FLOOR');
 $node->start;
-is(shown($queue) . '; ' . shown($other), '1 2 4 7; 6 8', 'a zeroed FLOOR costs nothing');
+is(shown($queue) . '; ' . shown($other), '1 2 4 7; 6 8 9', 'a zeroed FLOOR costs nothing');
 $node->stop;
 
 done_testing();
