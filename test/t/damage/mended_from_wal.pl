@@ -140,6 +140,25 @@ is($node->sql("select queue from qlog_repair(NULL, $_) where action ~ '^two queu
 $node->sql("select queue_rename('$renamed', 'parted')");
 is(join(' ', sort map { shown($_) } $renamed, 'parted'), '1 2', 'a rename brings both queues within reach');
 
+# The first delayed push of a queue creates its side queue. That commit is lost, but no delayed message is.
+my ($later) = new_queue();
+
+hold_checkpoints();
+my $written = sub { length(slurp_file($system) =~ s/\0+\z//r) };
+my $push_delayed = sub { $node->sql(qq{select queue_push('$later', '["message $_[0]."]', delay => '1 day')}) };
+
+$node->sql('checkpoint');
+my $creation = $written->();
+
+$push_delayed->(1);
+$node->sql('checkpoint');
+$push_delayed->(2);
+$node->kill9_everything;
+QlogNode::patch($system, $creation + 60, 'damage');
+$node->start;
+is($node->sql('select sum(messages) from qlog_repair(NULL, false)'), 0, 'a lost side queue costs no message');
+is(shown($later), '1 2', 'neither in the logs nor in the WAL');
+
 # The file of the low-water mark is written again.
 $node->sql(q{select queue_drop('q1')});
 $node->wait_until(sub { $node->sql('select qlog_checkpoint(true)'); -e $node->qlog_dir . '/FLOOR' }, 'the removal of a log');
