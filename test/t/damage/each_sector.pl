@@ -15,7 +15,11 @@ my $SECTOR = 512;
 my $node = QlogNode->started('main', init => { allows_streaming => 1 }, conf => [ 'qlog.checkpoint_timeout = 1h', 'qlog.log_flush_interval = 3s' ]);
 
 $node->sql(q{select queue_create('q', '{"compression_level": 0}'), queue_create('other')});
-$node->sql('select qlog_checkpoint()');
+$node->sql(q{select queue_push('other', '0'); select qlog_checkpoint()});
+
+my $popped_at = length(slurp_file($node->log_dir(0) . '/r00000001.qlog') =~ s/\0+\z//r);
+
+$node->sql(q{select queue_pop('other', auto_ack => true)});
 $node->sql(qq{select queue_push('q', '["message $_.", "} . ('x' x 1100) . q{"]'); select queue_push('other', '1')}) foreach 1 .. 3;
 $node->backup('base');
 
@@ -59,5 +63,17 @@ foreach my $origin (qw(kill backup))
 		QlogCopy::discard($copy);
 	}
 }
+
+# Zeros from the beginning of a record on leave no bad bytes. Only the later entries of other logs show that the pop is missing.
+my $copy = QlogCopy::of('system', $node->backup_dir . '/base');
+my $system = $copy->log_dir(0) . '/r00000001.qlog';
+
+QlogNode::patch($system, $popped_at, "\0" x (length(slurp_file($system) =~ s/\0+\z//r) - $popped_at));
+$copy->start;
+like(QlogCopy::error($copy), qr/XX001.*qlog_repair\(NULL\)/s, 'a backup without the end of its system log asks for a repair');
+$copy->sql('select qlog_repair(NULL, dry_run => false)');
+is($copy->sql(q{select string_agg(n::text, ' ') from (select count(*) as n from qlog_messages group by queue order by queue) queues}), '4 3',
+	'which forgets only the pop');
+$copy->stop;
 
 done_testing();
