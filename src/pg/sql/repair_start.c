@@ -144,7 +144,7 @@ repair_wait_for_start(uint32 failed_starts)
 {
 	ConditionVariablePrepareToSleep(&qlog_shared->gate_cv);
 	while (pg_atomic_read_u32(&qlog_shared->gate) != QLOG_GATE_READY &&
-		   pg_atomic_read_u32(&qlog_shared->failed_starts) == failed_starts)
+		   (pg_atomic_read_u32(&qlog_shared->failed_starts) == failed_starts || !qlog_refused_start_stands()))
 		(void) ConditionVariableTimedSleep(&qlog_shared->gate_cv, LOOK_MS, QLOG_WAIT_EVENT("QlogRecovery"));
 	ConditionVariableCancelSleep();
 	if (!qlog_gate_is_ready())
