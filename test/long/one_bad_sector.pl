@@ -310,6 +310,7 @@ sub judge
 	$node->start;
 	$node->promote if $copy->{is_standby};
 	$node->poll_sql('select not pg_is_in_recovery()');
+	$node->restart if ($copy->{has_signal} || $copy->{is_standby}) && QlogCopy::error($node) =~ /qlog_repair\(NULL\)/;
 
 	my $done = follow_manual($node, $copy, $name);
 	my ($lost, $again, $twice) = compare($node, $copy);
@@ -325,8 +326,12 @@ sub judge
 	is("$steps|@$lost", '|', "$what: the WAL has it, so there is neither a loss nor a step") if $is_in_wal;
 	cmp_ok(scalar(grep { /start/ } @{ $done->{steps} }), '<=', 1, "$what: one repair of the start is enough");
 	is($done->{announced}, $done->{given_up}, "$what: the dry run announces what the repair gives up");
+
+	# A key whose creation is lost may be of the local queue, whose messages are then counted but not compared.
+	my $may_count_local = !$has_local && $name =~ m{/q0/} && grep { /^local/ } values %{ $copy->{sent} };
+
 	ok($done->{is_bound} ? $done->{announced} <= @$lost : $done->{announced} == @$lost, "$what: that is the loss, or says that it is a lower bound")
-	  if $steps =~ /repair/;
+	  if $steps =~ /repair/ && !$may_count_local;
 	QlogCopy::discard($node);
 	return;
 }
