@@ -1,5 +1,6 @@
 -- With the option auto_subscribe a pop that names a group makes it: it begins at the oldest message kept and reads on its own.
 SELECT queue_create('fan', '{"auto_subscribe": true, "consumed_retention": "1 h"}'), queue_create('wide', '{"auto_subscribe": true}'), queue_create('many', '{"auto_subscribe": true}');
+CALL retry_at_once('fan');
 SELECT count(*) FROM queue_push_batch('fan', ARRAY['1', '2', '3', '4'], ARRAY['a', 'a', 'b', NULL]);
 SELECT partition, "position", attempt, payload FROM queue_pop('fan', 10, max_partitions => 10) ORDER BY partition, "position";
 SELECT partition, "position", attempt, payload FROM queue_pop('fan', 10, consumer_group => 'g', max_partitions => 10) ORDER BY partition, "position";

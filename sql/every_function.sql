@@ -6,6 +6,7 @@ CREATE ROLE regress_qlog_manage;
 CREATE ROLE regress_qlog_none;
 CREATE ROLE regress_qlog_monitor IN ROLE pg_monitor;
 SELECT queue_create('every', '{"lease": "1 h"}'), queue_subscribe('every', 'g');
+CALL retry_at_once('every');
 SELECT queue_owner('every', 'regress_qlog_owner'), queue_grant('every', 'regress_qlog_push', 'push'), queue_grant('every', 'regress_qlog_pop', 'pop'),
 	queue_grant('every', 'regress_qlog_manage', 'manage');
 SELECT count(*) FROM queue_push_batch('every', ARRAY['"secret"', '2', '3'], ARRAY['p', NULL, NULL]);

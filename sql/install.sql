@@ -57,3 +57,10 @@ BEGIN
 		PERFORM pg_sleep(0.01);
 	END LOOP;
 END $$;
+
+-- Lets queues retry without waiting, three times unless they have a retry_limit of their own. Creates those that are missing.
+CREATE PROCEDURE retry_at_once(VARIADIC names text[]) LANGUAGE sql AS $$
+	SELECT queue_create(name) FROM unnest(names) name WHERE name NOT IN (SELECT queue FROM qlog_queues);
+	SELECT queue_set(name, 'retry_delay', '0') FROM unnest(names) name;
+	SELECT queue_set(queue, 'retry_limit', '3') FROM qlog_queues WHERE queue = ANY (names) AND options->'retry_limit' = '12';
+$$;

@@ -18,6 +18,7 @@ SELECT queue_create('payments', '{"lease": "1 h"}'), queue_grant('payments', 're
 SELECT queue_create('later', '{"lease": "1 h"}'), queue_grant('later', 'regress_worker', 'pop');
 SET ROLE regress_web;
 SELECT queue_create('scratch', '{"lease": "1 h", "retry_limit": 10}'), queue_grant('scratch', 'public', 'pop');
+CALL retry_at_once('scratch');
 
 -- The producer imports the id of a job that has steps. Its copy is held, and neither reads nor adds any.
 SELECT queue_push('payments', '1') AS id \gset

@@ -8,6 +8,7 @@ SELECT "position", attempt FROM queue_pop('expiry', 2);
 
 -- Acknowledged, and lost before COMMIT: 40001, and the table change goes with it.
 CREATE TABLE worked (i int);
+CALL retry_at_once('expiry 2');
 SELECT queue_push('expiry 2', '1') IS NOT NULL AS pushed;
 SELECT lease_id FROM queue_pop('expiry 2', lease => '1 h') \gset
 BEGIN;

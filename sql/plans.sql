@@ -1,4 +1,5 @@
 -- However the call is embedded in a statement, one evaluation takes no more than `batch` messages.
+CALL retry_at_once('plan');
 SELECT count(*) FROM queue_push_batch('plan', (SELECT array_agg(i::text) FROM generate_series(1, 400) AS i));
 CREATE TABLE plan_rows AS SELECT i FROM generate_series(1, 10000) AS i;
 ANALYZE plan_rows;

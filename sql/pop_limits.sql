@@ -1,4 +1,5 @@
 -- max_partitions: one lease over messages of several partitions, partition by partition, in order within each.
+CALL retry_at_once('pop limits');
 SELECT count(*) FROM queue_push_batch('pop limits', ARRAY['1', '2', '3', '4', '5', '6', '7'], ARRAY['a', 'b', 'a', 'b', 'c', NULL, 'a']);
 SELECT partition, "position", payload FROM queue_peek('pop limits') ORDER BY partition, "position";
 BEGIN;

@@ -1,4 +1,5 @@
 -- A lease belongs to its transaction: a rollback gives it back at once, the attempt stays counted.
+CALL retry_at_once('back');
 SELECT queue_push('back', '1') IS NOT NULL AS pushed;
 BEGIN;
 SELECT attempt, payload FROM queue_pop('back');

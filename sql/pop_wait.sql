@@ -1,5 +1,6 @@
 -- queue_pop(wait): sleeps until there is something to take, or the time is over.
 SELECT queue_create('wait');
+CALL retry_at_once('wait');
 SELECT count(*) FROM queue_pop('wait', wait => NULL);
 SELECT count(*) FROM queue_pop('wait', wait => '0');
 SELECT count(*) FROM queue_pop('wait', wait => '20 ms');

@@ -1,5 +1,6 @@
 -- PREPARE TRANSACTION is refused when the transaction has pushed, popped, acknowledged or created, and only then.
 -- A server without prepared transactions refuses the last one for its own reason, which prepare_1.out shows.
+CALL retry_at_once('prepare');
 SELECT count(*) FROM queue_push_batch('prepare', ARRAY['1', '2', '3']);
 BEGIN;
 SELECT queue_push('prepare', '4') IS NOT NULL AS pushed;

@@ -80,6 +80,7 @@ SELECT count(*) FROM qlog_queues WHERE queue IN ('set 4', 'set 5');
 
 -- ordered, switched on while messages are leased and given back: from then on in order, one lease at a time.
 SELECT queue_create('switch');
+CALL retry_at_once('switch');
 SELECT count(*) FROM queue_push_batch('switch', ARRAY['0', '1', '2', '3', '4', '5']);
 SELECT lease_id AS a FROM queue_pop('switch', 1) \gset
 SELECT lease_id AS b FROM queue_pop('switch', 1) \gset

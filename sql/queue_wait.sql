@@ -1,5 +1,6 @@
 -- CALL queue_wait: returns when a pop would find something, or when the time is over.
 SELECT queue_create('call');
+CALL retry_at_once('call');
 CALL queue_wait('call', '0');
 CALL queue_wait('call', '20 ms');
 CALL queue_wait('call', wait => '20 ms', consumer_group => NULL);

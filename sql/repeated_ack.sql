@@ -49,6 +49,7 @@ SELECT queue_ack(:c, (:'ids'::uuid[])[2:2]);
 SELECT queue_ack(:c);
 SELECT queue_ack(:c);
 -- Not whole: a part was given back, or rejected. What was never acknowledged at all.
+CALL retry_at_once('again 2');
 SELECT count(*) FROM queue_push_batch('again 2', ARRAY['1', '2', '3', '4'], ARRAY['p', 'p', 'p', 'p']);
 SELECT lease_id AS d, array_agg(message_id ORDER BY "position") AS ids FROM queue_pop('again 2', 2) GROUP BY lease_id \gset
 SELECT queue_nack(:d, (:'ids'::uuid[])[2:2]);

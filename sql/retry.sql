@@ -2,6 +2,7 @@
 
 -- Given back.
 SELECT queue_create('retry nack', '{"retry_limit": 2}');
+CALL retry_at_once('retry nack');
 SELECT queue_push('retry nack', '{"n": 1}') IS NOT NULL AS pushed;
 SELECT attempt, queue_nack(lease_id, reason => 'first') FROM queue_pop('retry nack');
 SELECT attempt, queue_nack(lease_id, reason => 'second') FROM queue_pop('retry nack');
@@ -52,6 +53,7 @@ SELECT expired FROM qlog_stat_queues WHERE queue = 'retry expiry';
 
 -- The transaction rolls back, or only a savepoint.
 SELECT queue_create('retry rollback', '{"retry_limit": 2}');
+CALL retry_at_once('retry rollback');
 SELECT queue_push('retry rollback', '1') IS NOT NULL AS pushed;
 BEGIN;
 SELECT attempt FROM queue_pop('retry rollback');
@@ -73,6 +75,7 @@ SELECT queue_push('retry 0', '1') IS NOT NULL AS pushed;
 SELECT queue_nack(lease_id, reason => 'never again') FROM queue_pop('retry 0');
 SELECT ready, dead FROM depth WHERE queue = 'retry 0';
 SELECT queue_create('retry -1', '{"retry_limit": -1}');
+CALL retry_at_once('retry -1');
 SELECT queue_push('retry -1', '1') IS NOT NULL AS pushed;
 DO $$ BEGIN FOR i IN 1 .. 50 LOOP PERFORM queue_nack(lease_id) FROM queue_pop('retry -1'); END LOOP; END $$;
 SELECT attempt FROM queue_pop('retry -1');
@@ -98,6 +101,7 @@ SELECT attempt FROM queue_pop('retry cap');
 
 -- In order: only the lowest message is charged, it is waited for, and it takes nobody along.
 SELECT queue_create('retry order', '{"retry_limit": 1}');
+CALL retry_at_once('retry order');
 SELECT count(*) FROM queue_push_batch('retry order', ARRAY['1', '2', '3'], array_fill('p'::text, ARRAY[3]));
 SELECT lease_id FROM queue_pop('retry order', 10) LIMIT 1 \gset
 SELECT queue_nack(:lease_id);
@@ -138,6 +142,7 @@ SELECT count(*) FROM qlog_dead_letters WHERE queue = 'retry drop';
 
 -- The limit that holds when a message comes back counts.
 SELECT queue_create('retry change');
+CALL retry_at_once('retry change');
 SELECT queue_push('retry change', '1') IS NOT NULL AS pushed;
 SELECT queue_nack(lease_id) FROM queue_pop('retry change');
 SELECT queue_nack(lease_id) FROM queue_pop('retry change');
@@ -166,3 +171,27 @@ SELECT queue_reject(lease_id, reason => repeat(U&'\+01f600', 300)) FROM queue_po
 SELECT queue_reject(lease_id, reason => 'xxx' || repeat(U&'\+01f600', 300)) FROM queue_pop('retry reason');
 SELECT payload, octet_length(reason), left(reason, 4), right(reason, 1) FROM qlog_dead_letters WHERE queue = 'retry reason'
 ORDER BY payload::text;
+
+-- Without options, the first retry comes at once, the second waits, and the thirteenth failure is the last.
+SELECT queue_push('retry default', '1') IS NOT NULL AS pushed;
+SELECT options FROM qlog_queues WHERE queue = 'retry default';
+SELECT attempt, queue_nack(lease_id) FROM queue_pop('retry default');
+SELECT clock_timestamp() AS before_second \gset
+SELECT attempt, queue_nack(lease_id) FROM queue_pop('retry default');
+SELECT attempt, clock_timestamp() > :'before_second'::timestamptz + '0.9 s' AS has_waited, queue_nack(lease_id, retry_after => '0')
+FROM queue_pop('retry default', wait => '3 min');
+DO $$ BEGIN FOR i IN 4 .. 12 LOOP PERFORM queue_nack(lease_id, retry_after => '0') FROM queue_pop('retry default'); END LOOP; END $$;
+SELECT ready, dead FROM depth WHERE queue = 'retry default';
+SELECT attempt, queue_nack(lease_id) FROM queue_pop('retry default');
+SELECT attempts FROM qlog_dead_letters WHERE queue = 'retry default';
+
+-- A retry_delay of 0 is not the default. Definitions hold only what was set.
+SELECT queue_create('retry default', '{"retry_limit": 12, "retry_delay": "0"}', if_not_exists => true);
+SELECT d FROM queue_definitions() d WHERE d LIKE '%retry default%' AND d LIKE '%queue_create%';
+
+-- A numbered queue retries three times, at once.
+SELECT queue_create('retry numbered', '{"numbered": true, "retry_limit": 7}'), queue_reset('retry numbered', 'retry_limit');
+SELECT options FROM qlog_queues WHERE queue = 'retry numbered';
+SELECT queue_push('retry numbered', '1') IS NOT NULL AS pushed;
+DO $$ BEGIN FOR i IN 1 .. 4 LOOP PERFORM queue_nack(lease_id) FROM queue_pop('retry numbered'); END LOOP; END $$;
+SELECT attempts FROM qlog_dead_letters WHERE queue = 'retry numbered';

@@ -14,6 +14,7 @@ END $$;
 -- Without the option nothing is recorded.
 SELECT events FROM qlog_stat_traces \gset
 SELECT queue_create('traced', '{"retry_limit": 2}');
+CALL retry_at_once('traced');
 SELECT queue_trace('traced', queue_push('traced', '0'), 'unheard');
 SELECT queue_ack(lease_id) FROM queue_pop('traced');
 SELECT events - :events AS events FROM qlog_stat_traces;

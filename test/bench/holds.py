@@ -59,7 +59,7 @@ BACKGROUND = """SELECT queue_create('gone');
 def workers():
     """Print the longest hold of each function while only the workers run, as the median over the rounds."""
     output = psql("\n".join([METER, """ALTER SYSTEM SET qlog.retention_naptime = '1s'; SELECT pg_reload_conf();
-        SELECT queue_create('expiring', '{"retry_limit": -1}'); SELECT count(queue_push('expiring', '1')) FROM generate_series(1, 1000);"""]
+        SELECT queue_create('expiring', '{"retry_limit": -1, "retry_delay": "0"}'); SELECT count(queue_push('expiring', '1')) FROM generate_series(1, 1000);"""]
                             + [BACKGROUND] * ROUNDS))
     callers = {}
     for row in (line.split("|") for line in output.split("\n") if line.startswith("held|")):

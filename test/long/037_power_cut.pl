@@ -47,7 +47,7 @@ $node->start;
 # Each message of a twin queue has a row in the table. The transactions on the plain queues change no table.
 $node->sql(q{
 	create extension qlog;
-	select queue_create(kind || ' ' || replication, jsonb_build_object('replication', replication, 'retry_limit', -1, 'lease', '2 s'))
+	select queue_create(kind || ' ' || replication, jsonb_build_object('replication', replication, 'retry_limit', -1, 'retry_delay', '0', 'lease', '2 s'))
 		from unnest(array['twin', 'plain']) kind, unnest(array['wal', 'none']) replication;
 	select queue_create(kind || ' wide ' || i, '{"replication": "none"}') from unnest(array['twin', 'plain']) kind, generate_series(1, 16) i;
 	create table twin(n bigint primary key, queue text, due bigint);

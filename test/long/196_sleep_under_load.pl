@@ -20,6 +20,7 @@ $node->append_conf('postgresql.conf', join "\n", 'qlog.state_memory = 4MB', 'qlo
 $node->start;
 $node->sql(q{create extension qlog; select queue_create('q', '{"partition_idle": "2 s", "dedup_window": "1 s", "retry_limit": -1}');
 	create table sent(id serial, key text); create table got(n serial, id int, key text, pos bigint)});
+$node->retry_at_once('q');
 $node->backup('base');
 my $standby = QlogNode->new('standby');
 $standby->init_from_backup($node, 'base', has_streaming => 1);

@@ -231,6 +231,20 @@ sub sqlstate
 	return $err =~ /ERROR:\s+([0-9A-Z]{5})/ ? $1 : undef;
 }
 
+# Lets queues retry without waiting, three times unless they have a retry_limit of their own. Creates those that are missing.
+# The SQL tests have the same procedure, in sql/install.sql.
+sub retry_at_once
+{
+	my ($self, @queues) = @_;
+	my $names = 'array[' . join(', ', map { "'$_'" } @queues) . ']';
+
+	$self->sql(qq{
+		select queue_create(name) from unnest($names) name where name not in (select queue from qlog_queues);
+		select queue_set(name, 'retry_delay', '0') from unnest($names) name;
+		select queue_set(queue, 'retry_limit', '3') from qlog_queues where queue = any ($names) and options->'retry_limit' = '12'});
+	return $self;
+}
+
 # Waits until SQL gives the expected output (default 't').
 sub poll_sql
 {

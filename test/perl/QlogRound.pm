@@ -581,7 +581,7 @@ sub begin
 	$self->_connect($node);
 	$self->{in_order} = !$pgmq && !$self->_random(3);
 	$self->_ask($self->{ours}, $pgmq ? 'select pgmq.create(QUEUE)'
-		: "select queue_create(QUEUE); select queue_set(QUEUE, 'retry_limit', '-1'), queue_set(QUEUE, 'partition_concurrency', '" . ($self->{in_order} ? 0 : 1000) . "')");
+		: "select queue_create(QUEUE); select queue_set(QUEUE, 'retry_limit', '-1'), queue_set(QUEUE, 'retry_delay', '0'), queue_set(QUEUE, 'partition_concurrency', '" . ($self->{in_order} ? 0 : 1000) . "')");
 	$self->_ask($_, $_->{create}) foreach @{ $self->{sides} };
 	foreach my $state ($self->{control} ? () : $pgmq ? qw(leased leased) : qw(dead dead retrying leased leased))
 	{

@@ -36,14 +36,14 @@ sub definitions_of
 		from qlog_queues q order by 1});
 }
 
-# The stored rows have the names, owners, options, pauses and groups that the state has.
+# The stored rows have the names, owners, options, pauses and groups that the state has. Only the view shows the default of retry_limit.
 sub rows_match_ok
 {
 	my ($node, $database, $name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
 
 	return is(
-		$node->safe_psql($database, q{select queue, quote_ident(owner::text), options, paused, (select array_agg(g order by g) from unnest(consumer_groups) g)
+		$node->safe_psql($database, q{select queue, quote_ident(owner::text), '{"retry_limit": 12}' || options, paused, (select array_agg(g order by g) from unnest(consumer_groups) g)
 			from qlog_dumped_queues order by 1}),
 		$node->safe_psql($database, q{select queue, owner, options, paused,
 			(select array_agg(consumer_group order by consumer_group) from qlog_stat_consumer_groups g where g.queue = q.queue)

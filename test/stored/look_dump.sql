@@ -7,6 +7,7 @@ SELECT 'option', queue, key, value FROM qlog_queues, jsonb_each_text(options)
 WHERE queue IN ('options', 'limited', 'unique', 'three at once')
   AND key = ANY ('{lease,retry_limit,retry_delay,retry_delay_max,dead_letters,dedup_window,ordered,retention,retention_bytes,consumed_retention,
                    max_bytes,delay,partition_idle,compression_level,dedup_until,partition_concurrency,rate_limit,rate_period,retry_jitter}')
+  AND (key, value) <> ('retry_limit', CASE WHEN options @> '{"numbered": true}' THEN '3' ELSE '12' END) -- From 2.0 on, the view shows this default.
 ORDER BY queue, key;
 SELECT 'group', queue, consumer_group, lag FROM qlog_stat_consumer_groups ORDER BY queue, consumer_group;
 SELECT 'message', queue, payload FROM qlog_messages WHERE queue = 'imported' ORDER BY payload::text;

@@ -35,7 +35,7 @@ static void
 test_progress(void)
 {
 	QcInheritCursor cursor = {PLAIN, QC_DEFAULT_GROUP, FAR + 11};
-	QcInheritCursorItem items[2] = {{.position = FAR, .attempt = 2, .spared = 5, .alone = 1}, {.position = FAR + 10, .attempt = 4}};
+	QcInheritCursorItem items[2] = {{.position = FAR, .attempt = 2, .spared = 5, .alone = 1}, {.position = FAR + 10, .attempt = 13}};
 
 	begin();
 	items[0].due = m.now + QC_HOUR;

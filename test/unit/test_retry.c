@@ -179,6 +179,65 @@ test_delay_doubles(void)
 	machine_end(&m);
 }
 
+/* Queue 1 without options, with a dead side queue and one message. */
+static void
+begin_with_defaults(void)
+{
+	machine_begin(&m);
+	machine_queue(&m, 1, NULL);
+	machine_partition(&m, 1, LANE, "", QC_SIDE_DEAD);
+	machine_push(&m, 1, 101, 1);
+}
+
+/* The first retry comes at once, and the other eleven take 34 minutes. */
+static void
+test_default_backoff(void)
+{
+	static const int64_t delays[] = {0, 1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024};
+
+	begin_with_defaults();
+	for (uint32_t i = 0; i < 12; i++)
+	{
+		CHECK_U64(machine_pop(&m, 1, 101, i + 1, 1, true), 1);
+		release(i + 1, QC_RELEASE_ABORT);
+		if (delays[i] > 0)
+		{
+			pass(delays[i] * SECOND - 1);
+			expect_flight(101, 0, QC_FLIGHT_WAITING, i + 1);
+			pass(1);
+		}
+		expect_flight(101, 0, QC_FLIGHT_RETRY, i + 1);
+	}
+	CHECK_U64(machine_pop(&m, 1, 101, 13, 1, true), 1);
+	release(13, QC_RELEASE_ABORT);
+	expect_flight(101, 0, QC_FLIGHT_EXHAUSTED, 13);
+	machine_end(&m);
+}
+
+/* Up to 1.11, a queue without options logged four deliveries without a pause, and then a dead letter. */
+static void
+test_replay_of_former_defaults(void)
+{
+	begin_with_defaults();
+	for (uint32_t attempt = 1; attempt <= 4; attempt++)
+	{
+		QcDeliver	deliver = {.lease = attempt, .queue = 1, .lease_us = 60 * SECOND};
+		QcDeliverItem run = {.partition = 101, .first = 0, .count = 1, .attempt = attempt};
+
+		machine_op_effect(&m, QC_EFFECT_DELIVER, &deliver, &run, sizeof(run), 1);
+		(void) machine_log(&m, 0, true, NULL);
+		expect_flight(101, 0, QC_FLIGHT_LEASED, attempt);
+		release(attempt, QC_RELEASE_ABORT);
+	}
+	expect_flight(101, 0, QC_FLIGHT_WAITING, 4);
+	move(101, 0, LANE);
+	pass(3600 * SECOND);
+	CHECK(machine_flight(&m, 101, 0) == NULL);
+	CHECK_U64(group()->nwaiting + group()->nready + group()->nleased, 0);
+	CHECK_U64(qc_partition_by_id(m.st, LANE)->stable, 1);
+	machine_end(&m);
+}
+
 static void
 test_delay_above_its_cap(void)
 {
@@ -657,6 +716,8 @@ main(void)
 	UNIT_RUN(test_no_limit);
 	UNIT_RUN(test_limit_of_zero);
 	UNIT_RUN(test_delay_doubles);
+	UNIT_RUN(test_default_backoff);
+	UNIT_RUN(test_replay_of_former_defaults);
 	UNIT_RUN(test_delay_above_its_cap);
 	UNIT_RUN(test_delay_above_the_default_cap);
 	UNIT_RUN(test_jitter);

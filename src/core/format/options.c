@@ -69,6 +69,13 @@ qc_options_default(QcOptions *options)
 }
 
 void
+qc_options_complete(QcOptions *options)
+{
+	if ((options->set & QC_OPTION_BIT(QC_OPT_RETRY_LIMIT)) == 0 && options->value[QC_OPT_NUMBERED] != 0)
+		options->value[QC_OPT_RETRY_LIMIT] = QC_NUMBERED_RETRY_LIMIT;
+}
+
+void
 qc_options_put(QcWriter *w, const QcOptions *options)
 {
 	qc_assert(options->set >> QC_OPTION_COUNT_ == 0);
@@ -103,5 +110,6 @@ qc_options_get(const uint8_t *bytes, size_t len, QcOptions *options, QcError *er
 		options->set |= QC_OPTION_BIT(number);
 		options->value[number] = (int64_t) value;
 	}
+	qc_options_complete(options);
 	return QC_OK;
 }

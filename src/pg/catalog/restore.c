@@ -99,7 +99,7 @@ restore_has_defaults(const QlogQueue *queue)
 	qc_options_default(&defaults);
 	qlog_create_describe(&defaults, &made);
 	return queue->flags == 0 && memcmp(queue->options.value, made.options.value, sizeof(made.options.value)) == 0 &&
-		equal(qlog_definition_groups(queue), list_make1(makeString("")));
+		qc_options_default_backoff(&queue->options) && equal(qlog_definition_groups(queue), list_make1(makeString("")));
 }
 
 /* Can this foreign table push to the queue? One without the option has a column that may name any queue. */

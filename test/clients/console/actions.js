@@ -235,7 +235,7 @@ run({
     await field('retry_limit').fill('many');
     await button(page, 'Save').click();
     await confirm(page, 'Change 3 options', /retry_limit.*Nothing was changed/s);
-    assert.equal(await sql('SELECT jsonb_object_keys(options) FROM qlog_queues'), 'lease');
+    assert.equal(await sql('SELECT options FROM qlog_queues'), '{"lease": "300 s", "retry_limit": 12}');
 
     await field('retry_limit').fill('7');
     await field('retention').fill('1 day');

@@ -60,6 +60,7 @@ is(waiting(), '2 3 1 4 5', 'each committed message arrives once: behind a direct
 
 # The first try is prepared when the server crashes. The second try waits for its outcome.
 $node->sql(q{select queue_set('transfers', 'retry_limit', '-1')});
+$node->retry_at_once('transfers');
 foreach my $case ([ 'commit', 0 ], [ 'rollback', 1 ])
 {
 	my ($outcome, $is_new) = @$case;

@@ -44,6 +44,7 @@ $node->sql(q{
 	  end if;
 	  if random() < 0.1 then raise exception 'change of mind'; end if;
 	end $$});
+$node->retry_at_once('a', 'b');
 
 my %scripts = (
 	produce => "select produce();\n",

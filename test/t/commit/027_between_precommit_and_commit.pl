@@ -13,6 +13,7 @@ use Test::More;
 my $node = QlogNode->started('main', conf => [ 'wal_level = replica', 'max_wal_senders = 2', 'qlog.default_replication = none' ]);
 
 $node->sql(q{select queue_create('q', '{"lease": "1 h", "retry_limit": -1}'); create table t(n int)});
+$node->retry_at_once('q');
 $node->sql("select queue_push('q', i::text) from generate_series(1, 8) i");
 
 sub start

@@ -58,6 +58,7 @@ $node->sql(q{create function noise(n int) returns text language sql as
 	$$ select coalesce(string_agg(md5(random()::text), ''), '') from generate_series(1, n / 32) $$});
 $node->sql(q{select queue_create('a'); select queue_create('b', '{"retry_limit": -1}'); select queue_create('j'); create table t(n int primary key);
 	select queue_push('b', i::text) from generate_series(1, 50) i});
+$node->retry_at_once('a', 'b', 'j');
 $node->sql(joint_sql()) for 1 .. 3;
 is($node->sqlstate("set qlog.debug_fault = 'sync=EWHAT'"), '22023', 'an order that nobody understands is refused');
 is($node->sqlstate("set qlog.debug_fault = 'lunch=EIO'"), '22023', 'as is one for a place that there is not');

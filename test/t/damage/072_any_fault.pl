@@ -19,6 +19,7 @@ $node->sql(q{
 	select queue_create('a'); select queue_create('b', '{"retry_limit": -1}'); select queue_create('j'); create table t(n int primary key);
 	create table acked(id uuid primary key);
 	select count(queue_push('b', i::text)) from generate_series(1, 2000) i});
+$node->retry_at_once('a', 'b', 'j');
 
 # Work of every kind; returns the errors that there were.
 sub work

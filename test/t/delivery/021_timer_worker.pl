@@ -11,6 +11,7 @@ use Time::HiRes qw(sleep);
 my $node = QlogNode->started('main', conf => [ "qlog.segment_size = '1MB'", 'autovacuum = off' ]);
 
 $node->sql("select queue_create('q', '{\"retry_limit\": -1}')");
+$node->retry_at_once('q');
 
 sub timer_pid
 {

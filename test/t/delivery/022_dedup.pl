@@ -134,7 +134,7 @@ $small->poll_sql("select pg_sleep(0.1) is not null and (select count(*) from que
   foreach 1 .. 3;
 $small->sql("select pg_sleep(0.1)");
 $small->sql("begin; select queue_set('longer', 'dedup_window', '1 h'); select queue_set('longer', 'dedup_window', '2 h'); commit");
-is($small->sql("select options from qlog_queues where queue = 'longer'"), '{"dedup_window": "7200 s"}', 'nothing else is shown');
+is($small->sql("select options from qlog_queues where queue = 'longer'"), '{"retry_limit": 12, "dedup_window": "7200 s"}', 'nothing else is shown');
 my $new = $small->sql("select queue_push('longer', '1', dedup_id => 'new')");
 foreach my $how ('before', 'after')
 {

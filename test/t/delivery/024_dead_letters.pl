@@ -98,6 +98,7 @@ sub charged { my ($delivery) = @_; return $delivery > $spared ? $delivery - $spa
 
 # A message that kills its backend every time: the server restarts, the failure is counted.
 $node->sql("select queue_create('poison', '{\"retry_limit\": 2}'); select queue_push('poison', '1')");
+$node->retry_at_once('poison');
 foreach my $delivery (1 .. $spared + 3)
 {
 	my $attempt = charged($delivery);

@@ -216,6 +216,7 @@ sub consume
 }
 
 $main->query(q{select queue_create('stress', '{"lease": "1 h", "retry_limit": -1}'); create table done(n int)});
+$node->retry_at_once('stress');
 my @consumers = map {
 	my $i = $_;
 	my $pid = fork();

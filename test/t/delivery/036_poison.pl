@@ -49,6 +49,7 @@ $x->sql(q{
 	select pgmq.send('logged', '0'), pgmq.send('unlogged', '0');
 	select queue_create(name, jsonb_build_object('replication', name, 'lease', '1 h', 'retry_limit', 2)) from unnest(array['wal', 'none']) name;
 	select queue_push(name, n::text) from unnest(array['wal', 'none']) name, unnest(array[1, 0, 2]) n});
+$x->retry_at_once('wal', 'none');
 
 # The crash comes after the commit of the pops.
 foreach my $attempt (1 .. 3)

@@ -112,7 +112,7 @@ $node->poll_sql("select count(*) = 0 from qlog_queues where acl::text ~ '\\d{4,}
 is($node->sql("select owner, acl from qlog_queues where queue = 'owned'"), 'postgres|{postgres=arw/postgres,stays=r/postgres}',
 	'a queue without owner goes to the bootstrap superuser, what other roles may stays');
 is($node->sql("select owner, acl from qlog_queues where queue = 'granted'"), 'postgres|{postgres=arw/postgres}', 'a role that is gone has no privilege any more');
-is($node->sql("select options from qlog_queues where queue = 'owned'"), '{"lease": "300 s"}', 'nothing else has changed');
+is($node->sql("select options from qlog_queues where queue = 'owned'"), '{"lease": "300 s", "retry_limit": 12}', 'nothing else has changed');
 is($node->sql("select count(*) from queue_peek('owned')"), '1', 'messages stay');
 $node->poll_sql("select count(*) = 3 from pg_ls_dir('qlog/qlog') f where f ~ '^q[1-9]'");
 pass('queues of a database that is gone are dropped');

@@ -16,6 +16,7 @@ my $session = QlogWire->to($node);
 
 $node->sql(q{create extension pg_stat_statements; create table t (n int);
 	select queue_create('q', '{"retry_limit": -1, "replication": "wal"}'); select queue_push('q', '1')});
+$node->retry_at_once('q');
 is($node->sql(q{select calls from pg_stat_statements where query = 'create table t (n int)'}), 1,
 	'a library that was loaded earlier keeps its shared memory and its hooks');
 

@@ -28,6 +28,7 @@ sub work
 }
 
 $db->value(q{select queue_create('bills', '{"retry_limit": 100}'), queue_create('mails')});
+$node->retry_at_once('bills');
 $db->value(q{select count(queue_push('bills', '1')), count(queue_push('mails', '1')) from generate_series(1, 5)});
 is(work('22012', qr/.{12}/), 'b' x 12, 'ordinary retries keep the priority of their queue');
 

@@ -116,6 +116,7 @@ $node->sql(q{select queue_revoke('cat', 'cat', 'all'); revoke all on database po
 like($node->sql(handler('cat', 'state, held')), qr/^held\|.*"cat" was dropped/, 'the handler of a dropped role is held');
 
 # Who sees what.
+$node->retry_at_once('bob');
 $node->sql(q{create role watcher in role pg_monitor; create role pusher; select queue_grant('bob', 'pusher', 'push');
 	insert into faults default values; select queue_push('bob', '"secret"')});
 $node->poll_sql(handler('bob', 'failed'), 4);

@@ -58,6 +58,7 @@ foreach my $queue (@queues)
 {
 	$node->sql("select queue_create('$queue'); select queue_set('$queue', 'retry_limit', '-1');" . join '', map { "select queue_grant('$queue', '$_', 'all');" } @roles);
 	$node->sql(set_handler($queue));
+	$node->retry_at_once($queue);
 }
 $node->sql(any_of(@steps)->(any_of(@queues))) foreach 1 .. sized(120, 1000);
 

@@ -111,6 +111,6 @@ $node->kill9_everything;
 $session->finish;
 $node->start;
 is($node->sql(q{select queue, options, replicated, consumer_group, lag from qlog_queues join qlog_stat_consumer_groups using (queue) where queue ~ '^[ef]' order by 1}),
-	qq{e2|{"replication": "wal"}|t|g|1\nf|{}|f||1}, 'several switches in one transaction survive a crash right after its commit record');
+	qq{e2|{"replication": "wal", "retry_limit": 12}|t|g|1\nf|{"retry_limit": 12}|f||1}, 'several switches in one transaction survive a crash right after its commit record');
 
 done_testing();

@@ -26,6 +26,7 @@ $node->sql(q{
 	select count(queue_push('large', '1')) from generate_series(1, 10000);
 	create function noise(n int) returns text language sql as
 	$$ select string_agg(md5(random()::text), '') from generate_series(1, n / 32) $$});
+$node->retry_at_once('work');
 
 sub figures { return $node->sql('select pushes_refused, disk_reserve from qlog_stat_log') }
 

@@ -32,6 +32,7 @@ sub ack { return $node->sql(q{with p as materialized (select * from queue_pop('w
 
 $node->sql(q{select queue_create('q'); select queue_create('work', '{"retry_limit": -1, "lease": "1 day"}');
 	select count(queue_push('work', i::text)) from generate_series(1, 3000) i});
+$node->retry_at_once('work');
 is(-s "$dir/pgsql_tmp.qlog_reserve", $reserve, 'the data directory has a reserve');
 is(-s "$small/journal/pgsql_tmp.qlog_reserve", $reserve, 'the other device has one');
 ok(!-e "$small/checkpoint/pgsql_tmp.qlog_reserve", 'and not two');

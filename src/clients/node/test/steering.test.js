@@ -27,7 +27,11 @@ async function steer(client, queue) {
     true,
   );
   assert.equal(await ensureQueue(client, queue, { retryLimit: null, ordered: false }), false);
-  assert.deepEqual(Object.keys(await column('options', queue)).sort(), ['lease', 'ordered']);
+  assert.deepEqual(await column('options', queue), {
+    lease: '3600 s',
+    ordered: false,
+    retry_limit: 12,
+  });
 
   await pauseQueue(client, queue);
   await resumeQueue(client, queue, { side: 'push' });

@@ -171,11 +171,11 @@ def test_only_a_change_of_an_option_needs_the_privilege_manage():
     sql("SELECT qlog.queue_grant(%s, 'tenant', 'pop')", queue)
     with _db.transaction(force_rollback=True):
         sql("SET LOCAL ROLE tenant")
-        assert not ensure_queue(_db, queue, **options, retention="off", retry_limit=None)
+        assert not ensure_queue(_db, queue, **options, retention="off", retry_delay=None)
         with pytest.raises(psycopg.errors.InsufficientPrivilege):
             ensure_queue(_db, queue, lease="3 min")
     ensure_queue(_db, queue, retention_bytes="off")
-    assert options_of(queue).keys() == options.keys()
+    assert options_of(queue).keys() == {*options, "retry_limit"}
 
 
 def test_mistakes():

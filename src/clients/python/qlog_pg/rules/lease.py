@@ -44,7 +44,7 @@ class Policy(NamedTuple):
             orders_default=bool(options.get("ordered")),
             # A named partition runs in order, unless the queue has partition_concurrency.
             orders_named=not options.get("partition_concurrency"),
-            # 3 is the server's default.
+            # A server of 1.11 does not show its default, which is 3.
             retry_limit=options.get("retry_limit", 3),
             numbered=bool(options.get("numbered")),
             # A plain Policy() stands for options that could not be read.
