@@ -10,7 +10,9 @@
 
 #include "catalog/partition.h"
 #include "commands/trigger.h"
+#include "executor/executor.h"
 #include "executor/spi.h"
+#include "rewrite/rewriteHandler.h"
 #include "utils/builtins.h"
 #include "utils/json.h"
 #include "utils/lsyscache.h"
@@ -35,6 +37,40 @@ row_operation_name(TriggerEvent event)
 	if (TRIGGER_FIRED_BY_INSERT(event))
 		return "INSERT";
 	return TRIGGER_FIRED_BY_UPDATE(event) ? "UPDATE" : "DELETE";
+}
+
+/* Return the text of a virtual generated column, or NULL. PostgreSQL passes such a column to triggers as NULL. */
+static char *
+row_compute_column(Relation table, TupleTableSlot *row, int column)
+{
+	EState	   *estate = CreateExecutorState();
+	ExprContext *context = GetPerTupleExprContext(estate);
+	ExprState  *expression = ExecPrepareExpr((Expr *) build_column_default(table, column), estate);
+	Datum		value;
+	bool		null;
+	Oid			output;
+	bool		is_varlena;
+	char	   *text;
+
+	context->ecxt_scantuple = row;
+	value = ExecEvalExprSwitchContext(expression, context, &null);
+	getTypeOutputInfo(TupleDescAttr(RelationGetDescr(table), column - 1)->atttypid, &output, &is_varlena);
+	text = null ? NULL : OidOutputFunctionCall(output, value);
+
+	FreeExecutorState(estate);
+	return text;
+}
+
+/* Return the text of the key's column in `row`, which is the new row if there is one, or NULL. */
+static char *
+row_key(const TriggerData *trigger, HeapTuple row, int column)
+{
+	TupleDesc	columns = RelationGetDescr(trigger->tg_relation);
+	char		generated = column > 0 ? TupleDescAttr(columns, column - 1)->attgenerated : '\0';
+
+	if (generated == '\0' || generated == ATTRIBUTE_GENERATED_STORED)
+		return SPI_getvalue(row, columns, column);
+	return row_compute_column(trigger->tg_relation, TRIGGER_FIRED_BY_UPDATE(trigger->tg_event) ? trigger->tg_newslot : trigger->tg_trigslot, column);
 }
 
 /* Append a tuple as JSON, or null if there is none. */
@@ -151,7 +187,7 @@ queue_push_row(PG_FUNCTION_ARGS)
 	name = qlog_queue_name(CStringGetTextDatum(trigger->tg_trigger->tgargs[0]));
 	nest_level = qlog_output_begin(RelationGetDescr(trigger->tg_relation));
 	if (column != 0)
-		partition = row_partition_name(SPI_getvalue(new != NULL ? new : old, RelationGetDescr(trigger->tg_relation), column));
+		partition = row_partition_name(row_key(trigger, new != NULL ? new : old, column));
 	row_build_message(&message, trigger, new, old);
 	qlog_output_end(nest_level);
 	payload.data = message.data;

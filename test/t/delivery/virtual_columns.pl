@@ -1,4 +1,4 @@
-# A virtual generated column reaches triggers and foreign tables as NULL, so it is refused as a key or a dedup id.
+# A virtual generated column reaches triggers and foreign tables as NULL, so a trigger computes its key, and a foreign table refuses it.
 # A trigger that has one already goes on working, also after a restore.
 
 use strict;
@@ -16,7 +16,7 @@ sub trigger_on
 {
 	my ($table) = @_;
 
-	return "create trigger publish after insert on public.$table for each row
+	return "create trigger publish after insert or update or delete on public.$table for each row
 		execute function public.queue_push_row('$table', 'domain')";
 }
 
@@ -27,9 +27,14 @@ foreach my $kind (qw(virtual stored))
 		server queue_copy options (queue 'load_$kind')");
 }
 
-is($node->sqlstate(trigger_on('users_virtual')), '0A000', 'a virtual key is refused');
-$node->sql(trigger_on('users_stored') . q{; insert into users_stored values ('ann@example.org')});
-is($node->sql(q{select partition from queue_pop('users_stored')}), 'example.org', 'a stored one works, as the hint says');
+foreach my $table (qw(users_virtual users_stored))
+{
+	$node->sql(trigger_on($table));
+	$node->sql("insert into $table values ('ann\@a.org'), (null); update $table set email = 'ann\@b.org' where email is not null;
+		delete from $table where email is not null");
+	is($node->sql("select payload->>'op', partition from qlog_messages where queue = '$table' order by 1, 2"),
+		"DELETE|b.org\nINSERT|\nINSERT|a.org\nUPDATE|b.org", "each change of $table has its key");
+}
 
 my $twice = q{values ('{"id": 1}'), ('{"id": 1}')};
 is($node->sqlstate("insert into load_virtual $twice"), '42P16', 'a virtual dedup id is refused');
@@ -37,9 +42,7 @@ $node->sql("insert into load_stored $twice");
 is($node->sql(q{select queue, count(*) from qlog_messages where queue like 'load%' group by 1}),
 	'load_stored|1', 'a stored one deduplicates');
 
-# These are the settings with which each dump begins.
-$node->sql("set check_function_bodies = off; select set_config('search_path', '', false); " . trigger_on('users_virtual'));
-$node->sql('create database restored');
+$node->sql('delete from qlog_messages; create database restored');
 
 my $dump = PostgreSQL::Test::Utils::tempdir() . '/dump.sql';
 system_or_bail('pg_dump', '--include-foreign-data=queue_copy', '-f', $dump, $node->connstr('postgres'));
@@ -48,8 +51,8 @@ foreach my $database (qw(postgres restored))
 {
 	is( $node->safe_psql(
 			$database, q{alter table users_virtual add note text; insert into users_virtual values ('bob@example.org');
-			select payload -> 'new' ->> 'email' from queue_pop('users_virtual')}),
-		'bob@example.org', "an existing trigger still pushes in the database $database");
+			select partition from queue_pop('users_virtual')}),
+		'example.org', "the trigger pushes with the key in the database $database");
 }
 $node->stop;
 
