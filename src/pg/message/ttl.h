@@ -46,6 +46,16 @@ qlog_ttl_is_over(const QcMessage *message)
 	return (message->flags & QC_FRAME_EXPIRES) != 0 && message->expires_at <= qlog_now();
 }
 
+/* Return the time at which the message expires, or 0 if it has no time to live. */
+static inline int64
+qlog_ttl_end(const QcMessage *message)
+{
+	return (message->flags & QC_FRAME_EXPIRES) != 0 ? message->expires_at : 0;
+}
+
+/* Raise 22023 if a message with this qlog_ttl_end would expire before it is `due`. A time that has passed is always accepted. */
+extern void qlog_ttl_check_reschedule(int64 end, int64 due);
+
 #define QLOG_TTL_FLAGS (QC_FRAME_EXPIRES | QC_FRAME_ROUTE)
 
 /* Note a message with one of these flags. Returns true if it must be left out. */

@@ -7,6 +7,7 @@
 #include "access/sysattr.h"
 #include "catalog/pg_type.h"
 #include "executor/executor.h"
+#include "executor/spi.h"
 #include "nodes/makefuncs.h"
 #include "optimizer/appendinfo.h"
 #include "utils/datum.h"
@@ -16,7 +17,9 @@
 #include "utils/rel.h"
 
 #include "pg/base/acting.h"
+#include "pg/base/times.h"
 #include "pg/message/finish.h"
+#include "pg/message/ttl.h"
 #include "pg/shared/gate.h"
 #include "pg/table/table.h"
 #include "pg/xact/paged.h"
@@ -405,13 +408,26 @@ change_was_kept(const Target *target, bool add)
 	return found;
 }
 
-/* Stage a reschedule. If `shown` is set, it gets the row as later statements will see it. */
+/* Return the row's expires_at, or 0 if it has none. */
+static int64
+change_expiry(TupleTableSlot *row)
+{
+	int			column = SPI_fnumber(row->tts_tupleDescriptor, "expires_at");
+	bool		null = true;
+	Datum		time = column > 0 ? slot_getattr(row, column, &null) : (Datum) 0;
+
+	return null ? 0 : qlog_unix_us(DatumGetTimestampTz(time));
+}
+
+/* Stage a reschedule of the row `old`. If `shown` is set, it gets the row as later statements will see it. */
 static bool
-change_reschedule(Target *target, int64 due, TupleTableSlot *shown)
+change_reschedule(Target *target, TupleTableSlot *old, int64 due, TupleTableSlot *shown)
 {
 	QlogHorizon horizon = target->of->horizon;
 	bool		letter = target->copy.loc.partition != 0 && target->copy.side == QC_SIDE_DEAD;
 	const QlogBacklogRow *row;
+
+	qlog_ttl_check_reschedule(change_expiry(old), due);
 
 	/* A dead letter becomes a push of this transaction. */
 	if (shown != NULL && letter && (row = change_read_target(target, horizon)) != NULL)
@@ -456,7 +472,7 @@ change_update(EState *estate, ResultRelInfo *result, TupleTableSlot *slot, Tuple
 		time = change_find_new_time(target.of->kind, old, slot);
 		updated = !change_was_kept(&target, time == InvalidAttrNumber) &&
 			(time == InvalidAttrNumber ||
-			 change_reschedule(&target, target.of->kind->due((NullableDatum) {slot->tts_values[time - 1], slot->tts_isnull[time - 1]}),
+			 change_reschedule(&target, old, target.of->kind->due((NullableDatum) {slot->tts_values[time - 1], slot->tts_isnull[time - 1]}),
 							   shows ? slot : NULL));
 	}
 	MemoryContextSwitchTo(caller);

@@ -80,13 +80,10 @@ select queue_redrive('redriven', 'a', only_group => true);
 select queue_set('copied', 'replication', 'auto');
 SQL
 
-	# These expire while they are delayed or postponed. Then qlog_messages has no rows for them, and a purge may keep them.
+	# These expire while they are postponed. Then qlog_messages has no rows for them, and a purge may keep them.
 	$node->sql(<<'SQL');
 select put('postponed', ttl => '3 s');
 select queue_release(lease_id, delay => '1 day') from (select distinct lease_id from queue_pop('postponed', 10, 'a')) popped;
-begin;
-select queue_reschedule('delayed', array[queue_push('delayed', '"bob@example.com/put-off"', partition => 'customer-17', ttl => '1 ms')], now() + '30 days');
-commit;
 SQL
 	$node->poll_sql("select count(*) = 0 from qlog_messages where queue = 'postponed' and partition = '$ERASED'");
 	$node->poll_sql("select sum(delayed) = 0 from qlog_stat_queues where queue in ('due', 'overdue')");
@@ -185,7 +182,7 @@ sub erase_ok
 	my @servers = ($node, $standby);
 
 	fill($node);
-	await_words($_, join(' ', sort @QUEUES, qw(lonely put-off)), 'the files have payloads in each state') foreach @servers;
+	await_words($_, join(' ', sort @QUEUES, 'lonely'), 'the files have payloads in each state') foreach @servers;
 	like(page_search($node->data_dir), qr/^[1-9]\d*$/, "$name: the page's search finds them");
 	is(page_search($node->basedir), 'fails', "$name: it prints no number for a wrong directory");
 	my $before = others($node);
