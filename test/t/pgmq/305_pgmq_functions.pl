@@ -159,7 +159,14 @@ ok($node->poll_sql('select count(*) = 0 from pgmq.q_o'), 'retention removes a me
 gives(q{alter schema pgmq rename to aside; select qlog.queue_drop('o'); alter schema aside rename to pgmq;
 	select count(*) from pgmq._dump_messages() where queue_name in ('o', 'all'); select pgmq.create('o');
 	select pgmq.send('o', '1')}, 't 10 1', 'a table whose queue was dropped fails no dump, and gets a new one');
-gives(q{select count(*) from pgmq.q_all; drop extension pgmq cascade; create extension pgmq; select pgmq.create('all'); select count(*) from pgmq.q_all},
-	'9 9', 'messages outlive the extension');
+gives(q{select qlog.queue_create('own', '{"numbered": true}'); begin; drop extension pgmq cascade; rollback; select count(*) from pgmq.q_all},
+	't 9', 'a drop of the extension that is rolled back keeps the messages');
+gives(q{drop extension pgmq cascade; select queue from qlog.qlog_queues where queue in ('all', 'o', 'own');
+	create extension pgmq; select pgmq.create('all'); select count(*) from pgmq.q_all},
+	'own 0', 'the queues that have tables go with the extension');
+gives(q{select pgmq.send('all', '1'); drop schema pgmq cascade; select count(*) from qlog.qlog_queues where queue = 'all'},
+	'1 0', 'and with its schema');
+gives(q{create extension pgmq; select pgmq.create('all'); select pgmq.send('all', '1'); drop extension qlog cascade;
+	select count(*) from pg_extension where extname = 'pgmq'}, '1 0', 'qlog can be dropped with them');
 $node->stop;
 done_testing();
