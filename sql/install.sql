@@ -64,3 +64,9 @@ CREATE PROCEDURE retry_at_once(VARIADIC names text[]) LANGUAGE sql AS $$
 	SELECT queue_set(name, 'retry_delay', '0') FROM unnest(names) name;
 	SELECT queue_set(queue, 'retry_limit', '3') FROM qlog_queues WHERE queue = ANY (names) AND options->'retry_limit' = '12';
 $$;
+
+-- Keeps the server from doing the upkeep of qlog_jobs, for the rest of the session. The session's own calls of job_upkeep still work.
+CREATE PROCEDURE hold_upkeep() LANGUAGE sql AS $$
+	SELECT pg_advisory_lock(to_regclass('_qlog_jobs.flows')::oid::int, hashtext(step))
+	FROM unnest('{queues, letters, deadlines, resumed, notes, outcomes, flows, steps, sweep, reports, look back}'::text[]) step;
+$$;

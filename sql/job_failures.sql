@@ -3,6 +3,7 @@
 \pset tuples_only on
 \set SHOW_CONTEXT never
 CREATE EXTENSION qlog_jobs;
+CALL public.hold_upkeep();
 SELECT queue_create('purchases', '{"lease": "1 h", "retry_limit": 5, "retry_delay": "0"}');
 PREPARE history(uuid) AS SELECT kind, name, state, result, tries, error_class, error, events, winner, ended_at >= recorded_at
 	FROM job_history('purchases', $1);

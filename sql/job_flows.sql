@@ -4,6 +4,7 @@
 \set SHOW_CONTEXT never
 CREATE SCHEMA "Some jobs";
 CREATE EXTENSION qlog_jobs SCHEMA "Some jobs";
+CALL public.hold_upkeep();
 SET search_path = public, "Some jobs";
 SELECT queue_create('parts', '{"lease": "1 h", "retry_limit": 0}');
 

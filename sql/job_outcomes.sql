@@ -4,6 +4,7 @@
 \set SHOW_CONTEXT never
 SET IntervalStyle = postgres;
 CREATE EXTENSION qlog_jobs;
+CALL public.hold_upkeep();
 SELECT queue_create('exports', '{"lease": "1 h", "retry_limit": 1}');
 
 -- One job goes through every state. An id that never existed is unknown.

@@ -6,6 +6,7 @@ CREATE ROLE regress_reports;
 ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO regress_reports;
 ALTER DEFAULT PRIVILEGES GRANT ALL ON FUNCTIONS TO regress_reports;
 CREATE EXTENSION qlog_jobs;
+CALL public.hold_upkeep();
 CREATE ROLE regress_monitor IN ROLE pg_monitor;
 CREATE ROLE regress_pusher;
 CREATE ROLE regress_worker;

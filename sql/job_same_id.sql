@@ -3,6 +3,7 @@
 \pset tuples_only on
 \set VERBOSITY sqlstate
 CREATE EXTENSION qlog_jobs;
+CALL public.hold_upkeep();
 CREATE ROLE regress_billing;
 CREATE ROLE regress_web;
 CREATE ROLE regress_worker;

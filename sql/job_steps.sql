@@ -3,6 +3,7 @@
 \pset tuples_only on
 \set SHOW_CONTEXT never
 CREATE EXTENSION qlog_jobs;
+CALL public.hold_upkeep();
 SELECT queue_create('long', '{"lease": "1 h", "retry_limit": 1, "retry_delay": "0"}');
 CREATE TABLE work (step text);
 

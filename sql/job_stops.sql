@@ -3,6 +3,7 @@
 \pset tuples_only on
 \set SHOW_CONTEXT never
 CREATE EXTENSION qlog_jobs;
+CALL public.hold_upkeep();
 SELECT queue_create('parts', '{"lease": "1 h", "retry_limit": 0}'), queue_create('sums');
 
 PREPARE work(int) AS SELECT sum(job_ack(lease_id, message_id, payload::text)) FROM queue_pop('parts', $1);

@@ -385,17 +385,31 @@ BEGIN
     END IF;
 END $$;
 
--- Runs one step of upkeep as the owner of the extension, unless another session is running it.
+-- Runs one step of upkeep as the owner of the extension, unless another client is running it.
 CREATE FUNCTION _qlog_jobs.upkeep_step(step text, size int) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp
 SET lock_timeout = '20 ms'                  -- What meets a lock is left to a later call.
 SET enable_bitmapscan = off                 -- Only index scans stop early, and skip dead rows.
 AS $$
 BEGIN
-    -- Each step runs in one session at a time.
-    IF current_setting('transaction_isolation') <> 'read committed' OR size NOT BETWEEN 1 AND 64
-        OR NOT pg_try_advisory_xact_lock('flows'::regclass::oid::int, hashtext(step)) THEN
+    IF current_setting('transaction_isolation') <> 'read committed' OR size NOT BETWEEN 1 AND 64 THEN
         RETURN false;
+    END IF;
+
+    -- Each step runs in one session at a time. A caller waits for the server, which may begin at
+    -- any moment: a test expects the follow-ups to be there when its call of job_upkeep returns.
+    IF NOT pg_try_advisory_xact_lock('flows'::regclass::oid::int, hashtext(step)) THEN
+        IF EXISTS (
+            SELECT FROM pg_locks AS l LEFT JOIN pg_stat_activity AS a ON a.pid = l.pid
+            WHERE locktype = 'advisory' AND granted AND classid = 'flows'::regclass::oid
+                AND objid = hashtext(step)::oid
+                AND l.database = (SELECT oid FROM pg_database WHERE datname = current_database())
+                AND a.backend_type IS DISTINCT FROM 'qlog scheduler') THEN
+            RETURN false;
+        END IF;
+        SET LOCAL lock_timeout = '5 s';
+        PERFORM pg_advisory_xact_lock('flows'::regclass::oid::int, hashtext(step));
+        SET LOCAL lock_timeout = '20 ms';
     END IF;
 
     -- A follow-up must not bring a dropped queue back. Only a superuser may change this setting.
@@ -451,7 +465,5 @@ BEGIN
 END $$;
 COMMENT ON PROCEDURE @extschema@.job_upkeep() IS
 'Pushes the follow-ups that are due, and deletes what has expired.
-The runners call it, and the server does the same work in each database that has a
-  handler or a schedule.
-Without a runner, a handler or a schedule, call it about once a second, outside a
-  transaction block.';
+The server does the same work by itself.
+Call it, outside a transaction block, to have that work done at once, as in a test.';

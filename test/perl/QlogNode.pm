@@ -56,6 +56,10 @@ my $clusters = 0;
 # Most of the CPU time of a start goes into clearing shared memory. The tests of sizes and of the manual need the default amount.
 my $default_memory = $0 =~ m{/(?:limits|long|docs)/};
 
+# Call this first in a test that calls job_upkeep itself, or looks at what upkeep would change. Its servers then run no handlers either.
+my $has_upkeep = 1;
+sub without_upkeep { return $has_upkeep = 0 }
+
 # Stands in for initdb, which takes a second of CPU. The tests of one run share the templates, and the first to finish one wins.
 # Each cluster of a test comes from another template, so that it has a system identifier of its own.
 sub _copy_template
@@ -97,6 +101,7 @@ qlog.history_interval = '1d'
 });
 
 	$self->append_conf('postgresql.conf', "qlog.state_memory = 64MB\nqlog.dedup_memory = 8MB\n") unless $default_memory;
+	$self->append_conf('postgresql.conf', "qlog.max_handler_workers = 0\n") unless $has_upkeep;
 
 	# QLOG_SLEEP=1 runs any test with partitions that sleep as soon as they can.
 	$self->append_conf('postgresql.conf', "qlog.debug_sleep = always\nqlog.checkpoint_timeout = 10ms\n")

@@ -31,7 +31,7 @@ function ContinueDialog({ flow }: Of): ReactElement {
     <ActionDialog title="Continue the flow" action={{ kind: 'continue-flow', flow: flow.flow_id }} verb={() => 'Continue'}
       effect={(n) => <>The flow will go on without its <b>{plural(n, 'failed member')}</b>, and without any that fail later. Dead letters stay.</>}
       unchanged={({ touched, answer }) => touched === 0 && (answer === 'unchanged' ? 'the flow was already set to continue' : 'the flow has ended or was stopped')}
-      done={() => 'The flow continues. Once its other members have ended, the next job_upkeep pushes its follow-up.'} />
+      done={() => 'The flow continues. Once its other members have ended, its follow-up is pushed.'} />
   );
 }
 

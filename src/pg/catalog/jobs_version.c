@@ -8,6 +8,7 @@
 #include "access/htup_details.h"
 #include "access/table.h"
 #include "access/transam.h"
+#include "access/xact.h"
 #include "catalog/dependency.h"
 #include "catalog/pg_extension.h"
 #include "catalog/pg_proc.h"
@@ -18,6 +19,9 @@
 #include "utils/inval.h"
 #include "utils/rel.h"
 #include "utils/syscache.h"
+
+#include "pg/shared/gate.h"
+#include "pg/shared/upkeep_call.h"
 
 /* The floor. Raise it when that deletes code, but never above the previous release. */
 #define OLDEST_MAJOR 1
@@ -37,15 +41,6 @@ static FoundJobs last_found;
 
 /* Counts the invalidations of functions. Each installation, update or drop causes one, and so does its rollback. */
 static uint64 changes = 1;
-
-static void
-version_note_change(Datum arg, int cache, uint32 hash)
-{
-	(void) arg;
-	(void) cache;
-	(void) hash;
-	changes++;
-}
 
 static bool
 version_is_outdated(const char *version)
@@ -137,8 +132,33 @@ qlog_jobs_was_outdated(const char *message)
 	return message != NULL && strstr(message, OUTDATED_TEXT) != NULL;
 }
 
+/*
+ * Tell the server that this database needs upkeep. No background process can see the extension
+ * without connecting to the database, so each session looks at its first call of qlog.
+ */
+static void
+version_announce_jobs(void)
+{
+	if (!IsTransactionState() || !OidIsValid(MyDatabaseId) || creating_extension)
+		return;
+	qlog_enter_hook = NULL;
+	if (qlog_jobs_is_usable())
+		qlog_upkeep_announce();
+}
+
+static void
+version_note_change(Datum arg, int cache, uint32 hash)
+{
+	(void) arg;
+	(void) cache;
+	(void) hash;
+	changes++;
+	qlog_enter_hook = version_announce_jobs;
+}
+
 void
 qlog_jobs_version_init(void)
 {
+	qlog_enter_hook = version_announce_jobs;
 	CacheRegisterSyscacheCallback(PROCOID, version_note_change, (Datum) 0);
 }

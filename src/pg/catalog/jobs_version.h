@@ -24,7 +24,7 @@ extern void qlog_jobs_refuse_outdated_function(Oid function);
 /* Does this text contain the message of that error? It may be NULL. */
 extern bool qlog_jobs_was_outdated(const char *message);
 
-/* Register the callback that notices an installation or an update. */
+/* Register the callback that notices an installation or an update, and have each session announce the extension for its upkeep. */
 extern void qlog_jobs_version_init(void);
 
 #endif							/* QLOG_CATALOG_JOBS_VERSION_H */

@@ -2,7 +2,7 @@
  * database.c
  *		The work of a database's process: loading its handlers, and calling pg/schedule.
  *
- * Each database with handlers or schedules gets one such background process, its scheduler. It
+ * Each database with handlers, schedules or qlog_jobs gets one such background process, its scheduler. It
  * copies the handlers from their table into the registry in shared memory (pg/shared/registry.h),
  * where the QlogPool without a role stands for the database. A queue that has a handler or a
  * schedule carries the "task flag", by which the launcher finds these databases.
@@ -217,18 +217,24 @@ qlog_database_pass(QlogPool *database)
  * any more.
  */
 void
-qlog_database_end(void)
+qlog_database_end(const QlogPool *database)
 {
+	bool		has_jobs;
+
 	if (!flags_in_doubt)
 		return;
+	qlog_lock_state_shared();
+	has_jobs = database->has_jobs;
+	qlog_unlock_state();
 	SetCurrentStatementStartTimestamp();
 	StartTransactionCommand();
 
 	/*
 	 * If no queue stays flagged, announce a change. The launcher then looks for a task flag, finds
-	 * none, and takes the database out of the registry.
+	 * none, and takes the database out of the registry. One with qlog_jobs would stay, and get
+	 * another scheduler in vain.
 	 */
-	if (!XactReadOnly && qlog_task_flag_clear_unused() == 0)
+	if (!XactReadOnly && qlog_task_flag_clear_unused() == 0 && !has_jobs)
 		qlog_handlers_changed(MyDatabaseId);
 	CommitTransactionCommand();
 }

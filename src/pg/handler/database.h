@@ -16,6 +16,6 @@ extern void qlog_database_begin(void);
 extern void qlog_database_pass(QlogPool *database);
 
 /* Clear the task flags that are not needed any more. Call this before the process leaves. */
-extern void qlog_database_end(void);
+extern void qlog_database_end(const QlogPool *database);
 
 #endif							/* QLOG_HANDLER_DATABASE_H */

@@ -66,6 +66,8 @@ static HTAB *opened_handlers;
 static emit_log_hook_type previous_hook;
 static char earlier_failure[QLOG_REGISTRY_TEXT_MAX];	/* of the pool's last process */
 static char failure[QLOG_REGISTRY_TEXT_MAX];
+static bool database_is_closed; /* it is gone, or allows no connections */
+static uint32 changes_at_start; /* QlogPool.changes, which rises if a session announces qlog_jobs */
 
 /* Why the handler that is running has been held so far, or "". It is copied from the registry. */
 static char held_for[QLOG_REGISTRY_TEXT_MAX];
@@ -84,6 +86,8 @@ process_note_error(ErrorData *error)
 
 		strlcpy(failure, error->message, sizeof(failure));
 		already_logged = strcmp(failure, earlier_failure) == 0;
+		database_is_closed = refused_at_start &&
+			(error->sqlerrcode == ERRCODE_UNDEFINED_DATABASE || error->sqlerrcode == ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE);
 
 		/*
 		 * If the process cannot connect, for the same reason as its predecessor, exit before the
@@ -108,6 +112,8 @@ process_on_exit(int code, Datum arg)
 	if (qlog_call_exit_reason() != NULL)
 		strlcpy(failure, qlog_call_exit_reason(), sizeof(failure));
 	qlog_lock_state();
+	if (database_is_closed && slot->pool->changes == changes_at_start)
+		qlog_database_end_upkeep(slot->pool->database);
 	qlog_slot_release(slot, failure[0] != '\0' ? failure : "its process has ended");
 	qlog_unlock_state();
 	emit_log_hook = previous_hook;
@@ -132,6 +138,7 @@ process_attach(int index)
 	{
 		slot->pid = MyProcPid;
 		slot->waiter = qlog_waiter(0);
+		changes_at_start = slot->pool->changes;
 		strlcpy(earlier_failure, slot->pool->backoff.reason, sizeof(earlier_failure));
 	}
 	qlog_unlock_state();
@@ -489,6 +496,6 @@ qlog_handler_main(Datum arg)
 	qlog_subscriptions_watch();
 	process_work();
 	if (slot->pool->role == InvalidOid)
-		qlog_database_end();
+		qlog_database_end(slot->pool);
 	proc_exit(0);
 }

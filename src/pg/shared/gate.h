@@ -30,6 +30,9 @@ extern void qlog_gate_check(void);
 /* Wait like qlog_gate_check, but return false if qlog is out of service. It must be preloaded. */
 extern bool qlog_gate_serves(void);
 
+/* If this is set, the next qlog_enter or qlog_enter_read on a primary calls it. It stays set until it clears itself. */
+extern void (*qlog_enter_hook) (void);
+
 /* Like qlog_enter, for a function that only reads. It may run in a read-only transaction and on a standby. */
 extern void qlog_enter_read(void);
 

@@ -67,8 +67,10 @@ typedef struct QlogPool
 	uint32		loads;			/* counts the loads of its handlers that have begun */
 	bool		stale;			/* its handlers must be loaded again */
 	bool		overflows;		/* the last load has found no room for some */
-	TimestampTz upkeep_at;		/* these two belong to upkeep_call.c, and begin as 0 */
+	bool		has_jobs;		/* it seems to have qlog_jobs, and so needs no task flag to stay */
+	TimestampTz upkeep_at;		/* these three belong to upkeep_call.c, and begin as 0 */
 	int			upkeep_watch;
+	TimestampTz upkeep_fails_since;
 } QlogPool;
 
 typedef enum QlogRegistryState
@@ -174,7 +176,7 @@ extern QlogRegistry *qlog_registry;
 extern Size qlog_registry_size(void);
 extern void qlog_registry_init(void *block, bool fresh);
 
-/* Is no database flagged? This needs no lock. */
+/* Has no database a task flag or upkeep? This needs no lock. */
 static inline bool
 qlog_registry_is_empty(void)
 {
@@ -223,6 +225,9 @@ extern void qlog_slot_release(QlogSlot *slot, const char *failure);
 
 /* Put a database in the registry if it is missing, and have its handlers loaded again. */
 extern void qlog_database_changed(Oid database);
+
+/* Give up the upkeep of a database that takes no connections. If it takes one again, that session announces qlog_jobs. */
+extern void qlog_database_end_upkeep(Oid database);
 
 /* Plan a pass of the database's process for this time at the latest. */
 extern void qlog_database_due(QlogPool *database, TimestampTz at);

@@ -52,6 +52,10 @@ tasks_due_tell(void)
 	qlog_lock_state();
 	if (changed_database != InvalidOid)
 		qlog_database_changed(changed_database);
+
+	/* Only DROP DATABASE changes another database. */
+	if (changed_database != InvalidOid && changed_database != MyDatabaseId)
+		qlog_database_end_upkeep(changed_database);
 	database = qlog_pool_find(MyDatabaseId, InvalidOid);
 	if (database != NULL)
 		qlog_database_due(database, due_at);

@@ -39,6 +39,49 @@ upkeep_call_time(const QlogPool *pool, QlogUpkeepEvent event)
 	return at < pool->upkeep_at ? at : DT_NOEND;
 }
 
+/* Has the scheduler not connected yet? It may then be about to give up a database that was closed a moment ago. */
+static bool
+upkeep_is_connecting(QlogPool *pool)
+{
+	return !dlist_is_empty(&pool->processes) && dlist_head_element(QlogSlot, of_pool, &pool->processes)->state == QLOG_SLOT_STARTING;
+}
+
+/* Does the registry know that this session's database has qlog_jobs? Takes the state lock. */
+static bool
+upkeep_is_announced(void)
+{
+	QlogPool   *pool;
+	bool		has_jobs;
+
+	qlog_lock_state_shared();
+	pool = qlog_pool_find(MyDatabaseId, InvalidOid);
+	has_jobs = pool != NULL && pool->has_jobs && !upkeep_is_connecting(pool);
+	qlog_unlock_state();
+	return has_jobs;
+}
+
+void
+qlog_upkeep_announce(void)
+{
+	TimestampTz now;
+	QlogPool   *pool;
+
+	if (IsBinaryUpgrade || upkeep_is_announced())
+		return;
+	now = GetCurrentTimestamp();
+	qlog_lock_state();
+	qlog_database_changed(MyDatabaseId);
+
+	/* If the registry is full, the next session or the next row of qlog_jobs tries again. */
+	pool = qlog_pool_find(MyDatabaseId, InvalidOid);
+	if (pool != NULL)
+	{
+		pool->has_jobs = true;
+		pool->upkeep_at = Min(pool->upkeep_at, now);
+	}
+	qlog_unlock_state();
+}
+
 /*
  * Report an event in a database, and make its upkeep due soon if the scheduler watches for the
  * event.
@@ -48,13 +91,23 @@ qlog_upkeep_call(Oid database, QlogUpkeepEvent event)
 {
 	QlogPool   *pool;
 	TimestampTz at;
+	bool		is_news;
 
 	/* Most events change nothing. Find that out without a lock, or else with the shared lock. */
-	if (!qlog_pool_may_exist(database, InvalidOid))
+	if (event != QLOG_UPKEEP_ROWS && !qlog_pool_may_exist(database, InvalidOid))
 		return;
 	qlog_lock_state_shared();
-	at = upkeep_call_time(qlog_pool_find(database, InvalidOid), event);
+	pool = qlog_pool_find(database, InvalidOid);
+	at = upkeep_call_time(pool, event);
+	is_news = event == QLOG_UPKEEP_ROWS && (pool == NULL || !pool->has_jobs);
 	qlog_unlock_state();
+
+	/*
+	 * This transaction may have installed qlog_jobs, so that the scheduler could not find it
+	 * before.
+	 */
+	if (is_news)
+		qlog_upkeep_announce();
 	if (at == DT_NOEND)
 		return;
 
@@ -99,15 +152,35 @@ qlog_upkeep_begin(TimestampTz now)
  * time, or an earlier one if an event has come during the run. From now on, only events of the
  * kind `watch` and of lower kinds bring the next run forward.
  */
-TimestampTz
-qlog_upkeep_end(TimestampTz next, QlogUpkeepEvent watch)
+static TimestampTz
+upkeep_end(TimestampTz next, QlogUpkeepEvent watch, bool has_failed)
 {
+	TimestampTz now = GetCurrentTimestamp();
 	QlogPool   *pool;
 
 	qlog_lock_state();
 	pool = qlog_pool_find(MyDatabaseId, InvalidOid);
 	next = pool->upkeep_at = Min(pool->upkeep_at, next);
 	pool->upkeep_watch = watch;
+
+	/* An event during a run that has not found qlog_jobs may be the commit of its installation. */
+	pool->has_jobs = watch != QLOG_UPKEEP_ROWS || next != DT_NOEND;
+	if (!has_failed)
+		pool->upkeep_fails_since = 0;
+	else if (pool->upkeep_fails_since == 0)
+		pool->upkeep_fails_since = now;
 	qlog_unlock_state();
 	return next;
+}
+
+TimestampTz
+qlog_upkeep_end(TimestampTz next, QlogUpkeepEvent watch)
+{
+	return upkeep_end(next, watch, false);
+}
+
+TimestampTz
+qlog_upkeep_fail(TimestampTz next)
+{
+	return upkeep_end(next, QLOG_UPKEEP_QUEUES, true);
 }

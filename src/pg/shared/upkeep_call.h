@@ -3,7 +3,8 @@
  *		Telling a database's process that job_upkeep may have something to do.
  *
  * The process says which events it watches for, so a database without open flows is not disturbed by its
- * acks. Nothing happens in a database without a task flag. No function raises, and the caller holds no lock.
+ * acks. Nothing is stored, so after a start the sessions must announce again that their database has qlog_jobs.
+ * No function raises, and the caller holds no lock.
  */
 #ifndef QLOG_SHARED_UPKEEP_CALL_H
 #define QLOG_SHARED_UPKEEP_CALL_H
@@ -22,16 +23,25 @@ typedef enum QlogUpkeepEvent
 	QLOG_UPKEEP_NO_EVENT
 } QlogUpkeepEvent;
 
-/* Has the current transaction called a C function of qlog_jobs, or created an extension? */
+/* Has the current transaction called a C function of qlog_jobs? */
 extern bool qlog_upkeep_uses_jobs;
 
-/* Make the upkeep of a database due soon, if it watches for the event. */
+/* This session has seen qlog_jobs. Start the upkeep of its database, unless that is known already. */
+extern void qlog_upkeep_announce(void);
+
+/* Make the upkeep of a database due soon, if it watches for the event. QLOG_UPKEEP_ROWS also announces qlog_jobs. */
 extern void qlog_upkeep_call(Oid database, QlogUpkeepEvent event);
 
 /* In the database's process: return when upkeep is due. If that is not after `now`, the upkeep has begun. */
 extern TimestampTz qlog_upkeep_begin(TimestampTz now);
 
-/* End it, and plan the next. Returns `next`, or an earlier time if an event has come meanwhile. */
+/*
+ * End it, and plan the next. Returns `next`, or an earlier time if an event has come meanwhile.
+ * To watch only for QLOG_UPKEEP_ROWS is to say that the database has no qlog_jobs.
+ */
 extern TimestampTz qlog_upkeep_end(TimestampTz next, QlogUpkeepEvent watch);
+
+/* End it after an error, and plan another try. */
+extern TimestampTz qlog_upkeep_fail(TimestampTz next);
 
 #endif							/* QLOG_SHARED_UPKEEP_CALL_H */

@@ -187,7 +187,10 @@ handlers_find_flag(QlogPool *database)
 	pfree(ids);
 	qlog_lock_state();
 
-	/* If `changes` has advanced, a queue may have got the flag during the search. */
+	/*
+	 * If `changes` has advanced, a queue may have got the flag during the search, or a session has
+	 * announced qlog_jobs.
+	 */
 	if (n == 0 && database->changes == changes)
 		qlog_database_forget(database);
 }
@@ -274,8 +277,8 @@ handlers_start_all(void)
 	qlog_registry->no_slot = false;
 	while ((pool = handlers_next_pool()) != NULL)
 	{
-		/* A database gets a process only while one of its queues has the task flag. */
-		if (pool->role == InvalidOid && !handlers_flag_stands(pool))
+		/* A database gets a process only while it has qlog_jobs, or a queue with the task flag. */
+		if (pool->role == InvalidOid && !pool->has_jobs && !handlers_flag_stands(pool))
 			handlers_find_flag(pool);
 		else
 			handlers_start(pool);

@@ -289,7 +289,6 @@ run({
     }
   },
 
-  // This comes last, because its schedule makes the server run job_upkeep.
   async 'an action without effect says so, also without qlog_jobs'() {
     const at = await startConsole();
     await fill(queue, 1, 1);

@@ -10,6 +10,8 @@ use QlogConsole;
 use QlogNode;
 use Test::More;
 
+QlogNode::without_upkeep();
+
 my $node = QlogNode->started('main', conf => ['fsync = off']);
 
 browser_tests_ok($node, 'long_jobs.js');

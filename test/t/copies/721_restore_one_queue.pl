@@ -8,6 +8,8 @@ use QlogNode;
 use QlogPage;
 use Test::More;
 
+QlogNode::without_upkeep();
+
 my $page = 'doc/operations/backup.md';
 my $node = QlogNode->started('main', extension => 0, init => { has_archiving => 1, allows_streaming => 1 },
 	conf => [ 'fsync = off', "search_path = 'public, qlog'", 'client_min_messages = error' ]);

@@ -1,4 +1,4 @@
-# A database with a schedule or a handler needs no client for job_upkeep, and has no process while there is nothing to do.
+# A database needs no client for job_upkeep, and has no process while there is nothing to do.
 
 use strict;
 use warnings;
@@ -39,6 +39,7 @@ prepare('scheduled', $schedule);
 prepare('handled', "handler_set('idle', 'md5(text)')");
 prepare('unflagged', 'null');
 $node->safe_psql('unflagged', flow("keep => '1 s'") . "; $ack");
+wait_for('unflagged', $follow_up, 'a database without a schedule or a handler gets upkeep too');
 foreach my $database (qw(scheduled handled))
 {
 	$node->safe_psql($database, flow("keep => '1 s'"));
@@ -50,7 +51,6 @@ foreach my $database (qw(scheduled handled))
 	wait_for($database, $follow_up, 'the ack of the last member brings the follow-up');
 }
 wait_for('scheduled', 'select (select count(*) from _qlog_jobs.outcomes) + (select count(*) from _qlog_jobs.flows) = 0', 'outcomes and flows expire');
-is($node->safe_psql('unflagged', "select depth from qlog_stat_queues where queue = 'after'"), 0, 'a database without a schedule or a handler gets no upkeep');
 $node->sql("drop database $_") foreach qw(handled unflagged);
 
 # The sweep at each whole minute would find these members too, but only in the first second of a minute.

@@ -12,6 +12,8 @@ use QlogNode;
 use QlogWire;
 use Test::More;
 
+QlogNode::without_upkeep();
+
 my $node = QlogNode->started('main', conf => [ 'fsync = off', 'jit = off', 'client_min_messages = warning' ]);
 
 $node->sql(q{

@@ -9,6 +9,8 @@ use QlogNode;
 use QlogRelease qw(old_jobs with_old_jobs);
 use Test::More;
 
+QlogNode::without_upkeep();
+
 my @conf = ('fsync = off', 'jit = off', 'client_min_messages = error');
 my $node = QlogNode->started('main', extension => 0, conf => [ @conf, 'wal_level = logical', 'max_wal_senders = 4' ]);
 my $dir = PostgreSQL::Test::Utils::tempdir;

@@ -7,6 +7,8 @@ use QlogNode;
 use QlogWire;
 use Test::More;
 
+QlogNode::without_upkeep();
+
 my $node = QlogNode->started('main', conf => [ 'fsync = off', 'autovacuum = off', 'max_locks_per_transaction = 256' ]);
 $node->sql(q{
 	create extension qlog_jobs; create role app login;

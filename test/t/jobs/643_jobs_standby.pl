@@ -7,6 +7,8 @@ use QlogNode;
 use QlogWire;
 use Test::More;
 
+QlogNode::without_upkeep();
+
 my $node = QlogNode->started('primary', init => { allows_streaming => 1 },
 	conf => [ 'fsync = off', 'autovacuum = off', 'hot_standby_feedback = on', 'max_standby_streaming_delay = 0', 'wal_receiver_status_interval = 1' ]);
 $node->sql(q{create extension qlog_jobs; select queue_create('parts', '{"lease": "1 h"}'), queue_create('lasting'), queue_create('after')});

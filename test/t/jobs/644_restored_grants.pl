@@ -8,6 +8,8 @@ use QlogNode;
 use QlogRelease qw(with_old_jobs);
 use Test::More;
 
+QlogNode::without_upkeep();
+
 my $node = QlogNode->started('main', extension => 0, conf => [ 'fsync = off', 'jit = off', 'client_min_messages = error' ]);
 my $dir = PostgreSQL::Test::Utils::tempdir;
 my $install = "create extension qlog_jobs version '1.3' cascade";

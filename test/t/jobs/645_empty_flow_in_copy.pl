@@ -7,6 +7,8 @@ use PostgreSQL::Test::Utils;
 use QlogNode;
 use Test::More;
 
+QlogNode::without_upkeep();
+
 my $node = QlogNode->started('main', extension => 0, conf => [ 'fsync = off', 'client_min_messages = error' ]);
 my $dump = PostgreSQL::Test::Utils::tempdir . '/dump';
 

@@ -7,6 +7,8 @@ use QlogNode;
 use QlogWire;
 use Test::More;
 
+QlogNode::without_upkeep();
+
 my $node = QlogNode->started('main', extension => 0, conf => [ 'fsync = off', 'jit = off' ]);
 $node->sql('create extension qlog_jobs cascade');
 my $c = QlogWire->to($node);

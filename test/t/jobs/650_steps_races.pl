@@ -8,6 +8,8 @@ use QlogNode;
 use QlogWire;
 use Test::More;
 
+QlogNode::without_upkeep();
+
 # A commit that asks for it waits for a standby that does not exist, with its message pinned.
 my $node = QlogNode->started('main',
 	conf => [ 'fsync = off', 'wal_level = replica', 'max_wal_senders = 1', "synchronous_standby_names = 'nobody'", 'synchronous_commit = local' ]);

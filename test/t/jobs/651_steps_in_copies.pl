@@ -7,6 +7,8 @@ use PostgreSQL::Test::Utils;
 use QlogNode;
 use Test::More;
 
+QlogNode::without_upkeep();
+
 my $node = QlogNode->started('main', extension => 0, conf => [ 'fsync = off', "search_path = 'public, qlog'", 'client_min_messages = error',
 	'wal_level = logical', 'max_wal_senders = 4' ]);
 my $dir = PostgreSQL::Test::Utils::tempdir;

@@ -6,6 +6,8 @@ use warnings;
 use QlogNode;
 use Test::More;
 
+QlogNode::without_upkeep();
+
 my $node = QlogNode->started('main', conf => [ 'fsync = off', "qlog.retention_naptime = '20 ms'" ]);
 my $listed = "select string_agg(concat_ws(' ', queue, steps, last_step, waited_for), ', ' order by queue) from job_removals";
 

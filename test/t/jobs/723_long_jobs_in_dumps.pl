@@ -7,6 +7,8 @@ use PostgreSQL::Test::Utils;
 use QlogNode;
 use Test::More;
 
+QlogNode::without_upkeep();
+
 my $node = QlogNode->started('main', extension => 0, conf => [ 'fsync = off', "search_path = 'public, qlog'", 'client_min_messages = warning' ]);
 my $dir = PostgreSQL::Test::Utils::tempdir;
 my $extensions = 'create extension qlog_own_schema cascade; create extension qlog_jobs schema qlog;';

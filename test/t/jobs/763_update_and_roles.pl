@@ -8,6 +8,8 @@ use QlogNode;
 use QlogRelease qw(old_jobs);
 use Test::More;
 
+QlogNode::without_upkeep();
+
 my $node = QlogNode->started('main', conf => [ 'fsync = off', 'jit = off', 'client_min_messages = warning' ]);
 my $update = 'alter extension qlog_jobs update';
 my $grant = 'grant select on all tables in schema _qlog_jobs to backup';

@@ -8,6 +8,8 @@ use QlogNode;
 use QlogWire;
 use Test::More;
 
+QlogNode::without_upkeep();
+
 my $node = QlogNode->started('main', conf => [ 'fsync = off', 'jit = off', 'client_min_messages = error' ]);
 $node->sql(q{create extension qlog_jobs; create role ann;
 	select queue_create('plain'), queue_create('billed');

@@ -8,6 +8,8 @@ use QlogNode;
 use QlogPage;
 use Test::More;
 
+QlogNode::without_upkeep();
+
 my $node = QlogNode->started('main', extension => 0, conf => [ 'fsync = off', 'jit = off', 'client_min_messages = error' ]);
 my $dir = PostgreSQL::Test::Utils::tempdir;
 local @ENV{qw(PGHOST PGPORT)} = ($node->host, $node->port);

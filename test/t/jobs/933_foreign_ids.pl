@@ -15,6 +15,8 @@ use QlogNode;
 use QlogWire;
 use Test::More;
 
+QlogNode::without_upkeep();
+
 # A vacuum may clear the xmax of a row that was locked, which would look like the work of the intruder.
 my $node = QlogNode->started('main', conf => [ 'autovacuum = off', 'fsync = off', 'jit = off', 'client_min_messages = error' ]);
 my $admin = QlogWire->to($node);

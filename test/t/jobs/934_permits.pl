@@ -10,6 +10,8 @@ use QlogRelease qw(old_jobs with_old_jobs without_jobs);
 use QlogWire;
 use Test::More;
 
+QlogNode::without_upkeep();
+
 my $node = QlogNode->started('main', conf => [ 'fsync = off', 'jit = off', 'client_min_messages = error' ]);
 my $dump = PostgreSQL::Test::Utils::tempdir . '/dump';
 local @ENV{qw(PGHOST PGPORT)} = ($node->host, $node->port);

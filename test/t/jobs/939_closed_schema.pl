@@ -12,6 +12,8 @@ use QlogRelease qw(old_jobs with_old_jobs);
 use QlogWire;
 use Test::More;
 
+QlogNode::without_upkeep();
+
 my $node = QlogNode->started('main', conf => [ 'fsync = off', 'jit = off', 'client_min_messages = error' ]);
 local @ENV{qw(PGHOST PGPORT)} = ($node->host, $node->port);
 

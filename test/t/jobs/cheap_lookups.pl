@@ -6,6 +6,8 @@ use warnings;
 use QlogNode;
 use Test::More;
 
+QlogNode::without_upkeep();
+
 my $node = QlogNode->started('main', conf => ['fsync = off']);
 $node->sql(q{create extension qlog_jobs; create role stranger; select queue_create(q, '{"lease": "1 h"}') from unnest('{q, long}'::text[]) q});
 

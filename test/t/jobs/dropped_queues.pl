@@ -8,6 +8,8 @@ use QlogNode;
 use QlogRelease qw(old_jobs);
 use Test::More;
 
+QlogNode::without_upkeep();
+
 my $node = QlogNode->started(
 	'main',
 	extension => 0,

@@ -8,6 +8,8 @@ use QlogNode;
 use QlogRelease qw(old_jobs with_old_jobs without_jobs);
 use Test::More;
 
+QlogNode::without_upkeep();
+
 my $node = QlogNode->started('main', conf => [ 'fsync = off', 'jit = off', 'client_min_messages = error' ]);
 
 $node->sql(

@@ -9,6 +9,8 @@ use QlogNode;
 use QlogWire;
 use Test::More;
 
+QlogNode::without_upkeep();
+
 my $node = QlogNode->started('main', conf => ['fsync = off']);
 
 $node->sql(q{create extension qlog_jobs; create role sender login; select queue_create('q', '{"lease": "1 h"}'), queue_grant('q', 'sender', 'push');

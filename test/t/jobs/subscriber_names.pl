@@ -8,6 +8,8 @@ use QlogNode;
 use QlogRelease qw(old_jobs with_old_jobs);
 use Test::More;
 
+QlogNode::without_upkeep();
+
 my $node = QlogNode->started('main', extension => 0,
 	conf => [ 'fsync = off', 'jit = off', 'wal_level = logical', 'max_wal_senders = 10',
 		'max_worker_processes = 16', 'wal_retrieve_retry_interval = 100ms' ]);

@@ -8,6 +8,8 @@ use QlogNode;
 use QlogWire;
 use Test::More;
 
+QlogNode::without_upkeep();
+
 my $node = QlogNode->started('full', conf => [ 'log_statement = none', 'log_min_messages = fatal' ]);
 
 $node->sql(q{create extension pgmq; create extension qlog_jobs;

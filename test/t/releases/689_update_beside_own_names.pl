@@ -9,6 +9,8 @@ use QlogNode;
 use QlogRelease qw(old_jobs);
 use Test::More;
 
+QlogNode::without_upkeep();
+
 my $node = QlogNode->started('main', extension => 0, conf => [ 'fsync = off', 'jit = off' ]);
 my $update = 'alter extension qlog update; alter extension qlog_jobs update';
 

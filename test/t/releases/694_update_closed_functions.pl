@@ -8,6 +8,8 @@ use QlogNode;
 use QlogRelease qw(old_jobs);
 use Test::More;
 
+QlogNode::without_upkeep();
+
 my $node = QlogNode->started('main', extension => 0, conf => [ 'fsync = off', 'jit = off' ]);
 my $closed_defaults = 'alter default privileges revoke execute on functions from public';
 my $grant_all = 'grant execute on all routines in schema public to "The app", watch';

@@ -11,6 +11,8 @@ use QlogRelease qw(old_jobs);
 use QlogWire;
 use Test::More;
 
+QlogNode::without_upkeep();
+
 my $node = QlogNode->started('main', extension => 0, conf => [ 'fsync = off', 'jit = off', 'client_min_messages = error' ]);
 my $last = (QlogRelease::names())[-1];
 

@@ -9,6 +9,8 @@ use warnings;
 use QlogNode;
 use Test::More;
 
+QlogNode::without_upkeep();
+
 my $node = QlogNode->started('main', extension => 0, conf => [ 'fsync = off', 'client_min_messages = error' ]);
 
 $node->sql(q{
