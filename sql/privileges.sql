@@ -111,3 +111,36 @@ ROLLBACK;
 DROP ROLE regress_qlog_owner, regress_qlog_member, regress_qlog_team, regress_qlog_stranger;
 DROP FUNCTION every_call;
 SELECT queue_drop('privileges');
+
+-- A role that may only push sees no keys, except those of its transaction's pushes, and cannot probe for one.
+CREATE ROLE regress_qlog_pusher;
+CREATE ROLE regress_qlog_popper;
+SELECT queue_create('keys'), queue_grant('keys', 'regress_qlog_pusher', 'push'), queue_grant('keys', 'regress_qlog_popper', 'pop');
+SELECT count(queue_push('keys', '1', key)) FROM unnest('{dead, leased, leased}'::text[]) AS key;
+SELECT queue_push('keys', '1', 'delayed', delay => '1 day') IS NOT NULL AS pushed;
+SELECT queue_reject(lease_id) FROM queue_pop('keys', partition => 'dead');
+SELECT count(*) FROM queue_pop('keys', partition => 'leased', lease => '1 h');
+CREATE FUNCTION keys_in(view text) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE
+	keys text;
+BEGIN
+	EXECUTE format($q$SELECT string_agg(DISTINCT coalesce(partition, '?'), ',') || ' ' || (SELECT count(*) FROM %1$I WHERE queue = 'keys' AND partition = ANY ('{dead, delayed, leased}'))
+		FROM %1$I WHERE queue = 'keys'$q$, view) INTO keys;
+	RETURN keys;
+END $$;
+CREATE VIEW keys_seen WITH (security_invoker) AS SELECT view, keys_in(view) FROM unnest(
+	'{qlog_messages, qlog_dead_letters, qlog_delayed_messages, qlog_leases, qlog_stat_partitions, qlog_blocked_partitions}'::text[]) AS view;
+GRANT SELECT ON keys_seen TO PUBLIC;
+SET ROLE regress_qlog_popper;
+TABLE keys_seen;
+SET ROLE regress_qlog_pusher;
+TABLE keys_seen;
+BEGIN;
+SELECT queue_push('keys', '1', 'leased') IS NOT NULL AS pushed;
+SELECT partition, state FROM qlog_messages WHERE queue = 'keys' AND partition = 'leased';
+ROLLBACK;
+RESET ROLE;
+DROP VIEW keys_seen;
+DROP FUNCTION keys_in;
+SELECT queue_drop('keys');
+DROP ROLE regress_qlog_pusher, regress_qlog_popper;

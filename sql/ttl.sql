@@ -53,5 +53,35 @@ SELECT queue_redrive('ttl');
 SELECT payload FROM queue_pop('ttl', auto_ack => true);
 
 SELECT outcome(format('SELECT queue_push(''ttl'', ''1'', ttl => %L)', t)) FROM unnest(ARRAY['0', '-1 s', '1000 years']) AS t;
+
+-- A reschedule beyond the ttl is refused: of a ready, a delayed and an uncommitted message.
+SELECT queue_push('ttl', '11', ttl => '1 h') AS ready, queue_push('ttl', '12', delay => '10 min', ttl => '1 h') AS delayed \gset
+BEGIN;
+SELECT queue_push('ttl', '13', ttl => '1 h') AS own \gset
+CREATE TEMP VIEW ttl_ids AS SELECT * FROM unnest(ARRAY[:'ready', :'delayed', :'own']::uuid[]) AS id;
+SELECT regexp_replace(outcome(format(statement, id)), 'at \d[^,]*,', 'at TIME,') AS outcome, count(*) FROM ttl_ids, unnest(ARRAY[
+	$$SELECT queue_reschedule('ttl', ARRAY[%L::uuid], now() + '2 h')$$,
+	$$UPDATE qlog_messages SET visible_at = now() + '2 h' WHERE queue = 'ttl' AND message_id = %L$$]) AS statement GROUP BY 1;
+SELECT count(*) FROM queue_reschedule('ttl', ARRAY[:'ready', :'own']::uuid[], now() + '30 min');
+UPDATE qlog_messages SET visible_at = now() + '30 min' WHERE queue = 'ttl' AND message_id = :'delayed';
+DROP VIEW ttl_ids;
+COMMIT;
+SELECT payload::text, state FROM qlog_messages WHERE queue = 'ttl' AND payload::text::int BETWEEN 11 AND 13 ORDER BY 1;
+
+-- A message that has expired already does not keep others from being made due.
+SELECT queue_push('ttl', '14', ttl => '1 us') AS expired \gset
+SELECT outcome(format($$SELECT queue_reschedule('ttl', ARRAY[%L::uuid, %L], now())$$, :'expired', :'ready'));
+
+-- Months and years follow the calendar. The ttl counts from the due time.
+SET timezone = 'UTC';
+SELECT queue_push('ttl', '15', deliver_at => '2096-02-01', ttl => '1 mon 1 day') AS leap,
+	queue_push('ttl', '16', deliver_at => '2097-02-01', ttl => '1 year') AS year \gset
+SELECT to_char(expires_at, 'YYYY-MM-DD HH24:MI') FROM qlog_messages WHERE queue = 'ttl' AND message_id IN (:'leap', :'year') ORDER BY 1;
+SELECT queue_push('ttl', '17', 'year') IS NOT NULL AS pushed;
+SELECT queue_release(lease_id, delay => '1 year') FROM queue_pop('ttl', partition => 'year');
+SELECT queue_push('ttl', '18', delay => '1 year') IS NOT NULL AS pushed, queue_push('ttl', '19', delay => '100 years') IS NOT NULL AS pushed;
+SELECT payload::text, visible_at - (now() + CASE payload::text WHEN '19' THEN interval '100 years' ELSE '1 year' END) BETWEEN '-2 days' AND '2 days' AS by_calendar
+FROM qlog_messages WHERE queue = 'ttl' AND payload::text::int >= 17 ORDER BY 1;
+RESET timezone;
 SELECT queue_drop('ttl');
 DROP VIEW ttl_counts;
