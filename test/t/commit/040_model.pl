@@ -33,6 +33,7 @@ my %models = (
 	strict => QlogModel->new(groups => \@groups, partitions => [ '', 'a', 'b' ], limit => 2));
 
 $node->sql(q{select queue_create('free', '{"retry_limit": -1}'); select queue_create('strict', '{"retry_limit": 2, "dedup_until": "done", "dedup_window": "1 us"}')});
+$node->retry_at_once('free', 'strict');
 $node->sql("select queue_subscribe('$_', 'g')") foreach sort keys %models;
 
 # A push that had to create a partition would wait for an uncommitted drop (do_definition).

@@ -8,6 +8,8 @@ use QlogNode;
 use QlogWire;
 use Test::More;
 
+QlogNode::without_upkeep();
+
 my $node = QlogNode->started('main', conf => [ 'fsync = off', 'autovacuum = off' ]);
 $node->sql(q{create extension qlog_jobs; select queue_create('parts', '{"lease": "1 h"}'), queue_create('sums')});
 my ($db, $one, $two) = map { QlogWire->to($node) } 1 .. 3;
