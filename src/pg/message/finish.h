@@ -41,7 +41,10 @@ extern void qlog_finish_followers(const QlogQueue *queue, QlogName queue_name, c
 /* Lock all unfinished copies of a committed message, and stage their requests for all groups. The current role is checked for each. */
 extern bool qlog_finish_by_id(const QlogQueue *queue, QlogName queue_name, const uint8 *id, int64 due);
 
-/* Likewise for the transaction's own pushes with one of the n sorted ids. Sets found[i] for each that it stages. */
+/* Likewise for a cancel, which is a delete that passes over leased copies and dead letters. */
+extern bool qlog_finish_unheld(const QlogQueue *queue, QlogName queue_name, const uint8 *id);
+
+/* Like qlog_finish_by_id for the transaction's own pushes with one of the n sorted ids. Sets found[i] for each that it stages. */
 extern void qlog_finish_own(const QlogQueue *queue, QlogName queue_name, const uint8 *ids, uint32 n, int64 due,
 							bool *found);
 

@@ -25,6 +25,7 @@ typedef enum Attempt
 {
 	ATTEMPT_LOCKED,
 	ATTEMPT_GONE,
+	ATTEMPT_LEASED,				/* and the caller wants no such message */
 	ATTEMPT_NO_MEMORY,
 	ATTEMPT_LETTER,				/* the side queue must be locked first */
 	ATTEMPT_BEHIND,				/* an earlier commit in the partition is not over */
@@ -48,20 +49,43 @@ qlog_lock_for_change(const QlogQueue *queue, QlogName name)
 		qlog_queue_lock(queue, name);
 }
 
+/* What a caller wants to lock. */
+typedef struct Wish
+{
+	uint64		group;
+	LockWaitPolicy policy;
+	bool		spares_leased;
+} Wish;
+
+static bool
+lock_is_leased(const QlogCopy *copy)
+{
+	for (uint32 i = 0; i < copy->n; i++)
+	{
+		if (copy->holders[i].lease != 0)
+			return true;
+	}
+	return false;
+}
+
 /* Look at the copy, and claim it if nothing is in the way. The caller holds the state lock exclusively. */
 static Attempt
-lock_try(const QlogQueue *queue, QlogCopy *copy, uint64 group, QcClaimant me, bool has_side, Blocker *blocker)
+lock_try(const QlogQueue *queue, QlogCopy *copy, Wish wish, QcClaimant me, bool has_side, Blocker *blocker)
 {
 	QcPartition *partition = qlog_copy_look_locked(copy);
 	const QcClaim *claim;
 
-	if (qlog_copy_holder(copy, group) == NULL)
+	if (qlog_copy_holder(copy, wish.group) == NULL)
 		return ATTEMPT_GONE;
 	if (copy->arrival == QLOG_BEHIND)
 		return ATTEMPT_BEHIND;
 	if (copy->side == QC_SIDE_DEAD && !has_side)
 		return ATTEMPT_LETTER;
 	claim = qc_claim_find(qlog_state, partition->id, copy->loc.position, 1);
+
+	/* Another transaction's lock comes first, because that may take the message from its lease. */
+	if (wish.spares_leased && lock_is_leased(copy) && (claim == NULL || qlog_claim_is_mine(claim)))
+		return ATTEMPT_LEASED;
 	if (claim != NULL && qlog_claim_is_mine(claim))
 	{
 		qc_locked_reconsider(qlog_state, partition, copy->loc.position);
@@ -174,8 +198,9 @@ lock_check_snapshot(const QlogQueue *queue, const QlogCopy *copy, const QlogHold
 		qlog_refuse_concurrent_change();
 }
 
-QlogLockResult
-qlog_lock_copy(const QlogQueue *queue, QlogName name, QlogCopy *copy, uint64 group, LockWaitPolicy policy)
+/* Attempt to lock the copy until nobody is in the way. */
+static QlogLockResult
+lock_copy(const QlogQueue *queue, QlogName name, QlogCopy *copy, Wish wish)
 {
 	QcClaimant	me = qlog_claimant();
 	QlogPause	pause = {0};
@@ -191,14 +216,14 @@ qlog_lock_copy(const QlogQueue *queue, QlogName name, QlogCopy *copy, uint64 gro
 		CHECK_FOR_INTERRUPTS();
 		qlog_lock_state();
 		do
-			attempt = lock_try(queue, copy, group, me, has_side, &blocker);
+			attempt = lock_try(queue, copy, wish, me, has_side, &blocker);
 		while (attempt == ATTEMPT_NO_MEMORY && qc_evict_for_room(qlog_state, &room));
 		qlog_unlock_state();
 
 		/* As on a table, a change that has committed counts before whoever has the lock now. */
-		if (attempt != ATTEMPT_GONE)
-			lock_check_snapshot(queue, copy, qlog_copy_holder(copy, group));
-		if (attempt >= ATTEMPT_CLAIMED && !lock_may_wait(name, policy))
+		if (attempt != ATTEMPT_GONE && attempt != ATTEMPT_LEASED)
+			lock_check_snapshot(queue, copy, qlog_copy_holder(copy, wish.group));
+		if (attempt >= ATTEMPT_CLAIMED && !lock_may_wait(name, wish.policy))
 			return QLOG_LOCK_SKIPPED;
 		switch (attempt)
 		{
@@ -207,11 +232,13 @@ qlog_lock_copy(const QlogQueue *queue, QlogName name, QlogCopy *copy, uint64 gro
 			case ATTEMPT_GONE:
 				qlog_refuse_concurrent_change();
 				return QLOG_LOCK_GONE;
+			case ATTEMPT_LEASED:
+				return QLOG_LOCK_SKIPPED;
 			case ATTEMPT_NO_MEMORY:
 				qlog_report_changes_too_large();
 			case ATTEMPT_LETTER:
-				has_side = qlog_lock_side_shared(copy->loc.partition, policy == LockWaitBlock);
-				if (!has_side && !lock_may_wait(name, policy))
+				has_side = qlog_lock_side_shared(copy->loc.partition, wish.policy == LockWaitBlock);
+				if (!has_side && !lock_may_wait(name, wish.policy))
 					return QLOG_LOCK_SKIPPED;
 				break;
 			case ATTEMPT_CLAIMED:
@@ -229,6 +256,18 @@ qlog_lock_copy(const QlogQueue *queue, QlogName name, QlogCopy *copy, uint64 gro
 				break;
 		}
 	}
+}
+
+QlogLockResult
+qlog_lock_copy(const QlogQueue *queue, QlogName name, QlogCopy *copy, uint64 group, LockWaitPolicy policy)
+{
+	return lock_copy(queue, name, copy, (Wish) {group, policy, false});
+}
+
+QlogLockResult
+qlog_lock_unleased(const QlogQueue *queue, QlogName name, QlogCopy *copy)
+{
+	return lock_copy(queue, name, copy, (Wish) {QLOG_ALL_GROUPS, LockWaitBlock, true});
 }
 
 /* Replace a copy that the group has finished by its successor in one of the states. Returns false if there is none. */

@@ -46,7 +46,10 @@ extern void qlog_lock_for_change(const QlogQueue *queue, QlogName name);
  */
 extern QlogLockResult qlog_lock_copy(const QlogQueue *queue, QlogName name, QlogCopy *copy, uint64 group, LockWaitPolicy policy);
 
-/* The same for a row, but follow the message if it has moved into one of these states. *copy becomes its present copy. */
+/* The same for all groups, but return QLOG_LOCK_SKIPPED instead of locking a copy that a consumer holds. */
+extern QlogLockResult qlog_lock_unleased(const QlogQueue *queue, QlogName name, QlogCopy *copy);
+
+/* Like qlog_lock_copy for a row, but follow the message if it has moved into one of these states. *copy becomes its present copy. */
 extern QlogLockResult qlog_lock_row(const QlogQueue *queue, QlogName name, const QlogRowRef *row, uint32 states, LockWaitPolicy policy,
 									QlogCopy *copy);
 
