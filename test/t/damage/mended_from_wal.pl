@@ -129,8 +129,10 @@ hold_checkpoints();
 $node->sql("select queue_rename('$renamed', 'lost name')");
 push_each($other, '', 9);
 $node->sql('checkpoint');
-$node->sql("select queue_create('$renamed')");
-push_each($renamed, '', 2);
+
+# Without the guards, no decision on the last commit is logged.
+$node->freeze_idle_guards;
+$node->sql(qq{begin; select queue_create('$renamed'); select queue_push('$renamed', '["message 2."]'); commit});
 $node->kill9_everything;
 ($system) = grep { slurp_file($_) =~ /lost name/ } glob $node->log_dir(0) . '/*.qlog';
 QlogNode::patch($system, index(slurp_file($system), 'lost name'), "\0" x 9);
