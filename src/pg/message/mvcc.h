@@ -7,7 +7,7 @@
  * snapshot misses (pg/shared/moments.h). A snapshot may be older than all that the rings
  * remember. Then the answer can be in doubt, and a change of the message must be refused.
  *
- * No lock may be held.
+ * No lock may be held, unless a function says otherwise.
  */
 #ifndef QLOG_MESSAGE_MVCC_H
 #define QLOG_MESSAGE_MVCC_H
@@ -15,6 +15,8 @@
 #include "postgres.h"
 
 #include "utils/snapshot.h"
+
+#include "core/state/sight.h"
 
 typedef struct QlogMvcc QlogMvcc;
 
@@ -41,6 +43,15 @@ extern QlogMvcc *qlog_mvcc_of_transaction(void);
 
 /* Judge a settled entry. */
 extern QlogSight qlog_mvcc_sight(QlogMvcc *snapshot, uint64 seq);
+
+/* Read the rings, so that the next two functions have little left to do. They need the state lock, and do not allocate. */
+extern void qlog_mvcc_prepare_verdicts(QlogMvcc *snapshot);
+
+/* Return QcSight.all_seen, for this hold of the lock. */
+extern uint64 qlog_mvcc_all_seen(const QlogMvcc *snapshot);
+
+/* QcSight.judge, for the QlogMvcc at context. */
+extern QcVerdict qlog_mvcc_verdict(void *context, uint64_t seq);
 
 /* Might a message with this id be older than the snapshot, and have lost its first record to reclaim since? */
 extern bool qlog_mvcc_may_precede(const QlogMvcc *snapshot, const uint8 *id);
