@@ -438,7 +438,7 @@ rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse
 
 		each_line(code_of($file), sub {
 			my ($line, $number) = @_;
-			foreach my $name ($line =~ /\b((?:QLOG_)?ERRCODE_\w+)/g)
+			foreach my $name ($line =~ /(?<!sqlerrcode == )\b((?:QLOG_)?ERRCODE_\w+)/g)
 			{
 				my $state = $sqlstate{$name} or die "unknown $name in $file\n";
 				push @undocumented, "$file:$number: $state" unless $state eq '00000' || $table =~ /\b$state\b/;

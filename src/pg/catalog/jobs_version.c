@@ -141,7 +141,7 @@ version_announce_jobs(void)
 {
 	if (!IsTransactionState() || !OidIsValid(MyDatabaseId) || creating_extension)
 		return;
-	qlog_enter_hook = NULL;
+	qlog_at_next_enter = NULL;
 	if (qlog_jobs_is_usable())
 		qlog_upkeep_announce();
 }
@@ -153,12 +153,12 @@ version_note_change(Datum arg, int cache, uint32 hash)
 	(void) cache;
 	(void) hash;
 	changes++;
-	qlog_enter_hook = version_announce_jobs;
+	qlog_at_next_enter = version_announce_jobs;
 }
 
 void
 qlog_jobs_version_init(void)
 {
-	qlog_enter_hook = version_announce_jobs;
+	qlog_at_next_enter = version_announce_jobs;
 	CacheRegisterSyscacheCallback(PROCOID, version_note_change, (Datum) 0);
 }

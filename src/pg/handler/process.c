@@ -35,6 +35,7 @@
 #include "pg/handler/database.h"
 #include "pg/handler/subscriptions.h"
 #include "pg/handler/transaction.h"
+#include "pg/shared/upkeep_call.h"
 #include "pg/shared/wait.h"
 
 #define IDLE_US (2 * USECS_PER_SEC) /* a process exits after so long without work */
@@ -113,7 +114,7 @@ process_on_exit(int code, Datum arg)
 		strlcpy(failure, qlog_call_exit_reason(), sizeof(failure));
 	qlog_lock_state();
 	if (database_is_closed && slot->pool->changes == changes_at_start)
-		qlog_database_end_upkeep(slot->pool->database);
+		qlog_upkeep_give_up(slot->pool->database);
 	qlog_slot_release(slot, failure[0] != '\0' ? failure : "its process has ended");
 	qlog_unlock_state();
 	emit_log_hook = previous_hook;

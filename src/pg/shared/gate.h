@@ -31,7 +31,7 @@ extern void qlog_gate_check(void);
 extern bool qlog_gate_serves(void);
 
 /* If this is set, the next qlog_enter or qlog_enter_read on a primary calls it. It stays set until it clears itself. */
-extern void (*qlog_enter_hook) (void);
+extern void (*qlog_at_next_enter) (void);
 
 /* Like qlog_enter, for a function that only reads. It may run in a read-only transaction and on a standby. */
 extern void qlog_enter_read(void);

@@ -371,15 +371,6 @@ qlog_database_changed(Oid database)
 	registry_reload(pool);
 }
 
-void
-qlog_database_end_upkeep(Oid database)
-{
-	QlogPool   *pool = qlog_pool_find(database, InvalidOid);
-
-	if (pool != NULL)
-		pool->has_jobs = false;
-}
-
 /* Remove a database whose scheduler is not running from the registry, with all its handlers. */
 void
 qlog_database_forget(QlogPool *database)

@@ -226,9 +226,6 @@ extern void qlog_slot_release(QlogSlot *slot, const char *failure);
 /* Put a database in the registry if it is missing, and have its handlers loaded again. */
 extern void qlog_database_changed(Oid database);
 
-/* Give up the upkeep of a database that takes no connections. If it takes one again, that session announces qlog_jobs. */
-extern void qlog_database_end_upkeep(Oid database);
-
 /* Plan a pass of the database's process for this time at the latest. */
 extern void qlog_database_due(QlogPool *database, TimestampTz at);
 

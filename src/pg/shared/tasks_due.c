@@ -12,6 +12,7 @@
 
 #include "pg/shared/calls.h"
 #include "pg/shared/registry.h"
+#include "pg/shared/upkeep_call.h"
 
 /* What the current transaction will tell at its commit. */
 static Oid	changed_database = InvalidOid;
@@ -55,7 +56,7 @@ tasks_due_tell(void)
 
 	/* Only DROP DATABASE changes another database. */
 	if (changed_database != InvalidOid && changed_database != MyDatabaseId)
-		qlog_database_end_upkeep(changed_database);
+		qlog_upkeep_give_up(changed_database);
 	database = qlog_pool_find(MyDatabaseId, InvalidOid);
 	if (database != NULL)
 		qlog_database_due(database, due_at);

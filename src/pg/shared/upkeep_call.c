@@ -184,3 +184,12 @@ qlog_upkeep_fail(TimestampTz next)
 {
 	return upkeep_end(next, QLOG_UPKEEP_QUEUES, true);
 }
+
+void
+qlog_upkeep_give_up(Oid database)
+{
+	QlogPool   *pool = qlog_pool_find(database, InvalidOid);
+
+	if (pool != NULL)
+		pool->has_jobs = false;
+}

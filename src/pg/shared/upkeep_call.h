@@ -44,4 +44,10 @@ extern TimestampTz qlog_upkeep_end(TimestampTz next, QlogUpkeepEvent watch);
 /* End it after an error, and plan another try. */
 extern TimestampTz qlog_upkeep_fail(TimestampTz next);
 
+/*
+ * Give up the upkeep of a database that takes no connections. If it takes one again, that session announces qlog_jobs. The
+ * caller holds the state lock exclusively.
+ */
+extern void qlog_upkeep_give_up(Oid database);
+
 #endif							/* QLOG_SHARED_UPKEEP_CALL_H */
