@@ -17,7 +17,7 @@ sub install
 
 	return $node->sql(
 		q{set allow_system_table_mods = on;
-		  create table pg_catalog.pg_dist_node ();
+		  create table pg_catalog.pg_dist_node (groupid int);
 		  create table pg_catalog.pg_dist_local_group as select 0 as groupid;
 		  create function pg_catalog.run_command_on_workers(text) returns table (nodename text, nodeport int, result text)
 		    language plpgsql as 'begin end';

@@ -31,6 +31,7 @@ bool		qlog_has_late_writers;
 
 static SubTransactionId rows_since; /* the subtransaction of the first rows, or invalid */
 static bool has_sent_writes;	/* to another node, even if they have changed no row */
+static bool has_open_writes;	/* ... and that node may still roll them back */
 static int	depth;				/* running queries, procedures and DO blocks */
 
 static ExecutorRun_hook_type previous_run;
@@ -186,6 +187,10 @@ qlog_late_writes_pre_commit(void)
 {
 	if (has_sent_writes)
 		late_request_two_phases(QLOG_TWO_PHASE_AT_COMMIT);
+
+	/* If the rows have committed already, a refusal would itself split them from the messages. */
+	if (has_open_writes)
+		qlog_two_phase_require();
 }
 
 /* Has Citus sent the statement that begins? AFTER triggers and the checks of foreign keys run when `depth` is 0 again. */
@@ -222,7 +227,12 @@ late_before_run(const PlannedStmt *plan)
 	 * queue work already, such as a push among the values of an INSERT.
 	 */
 	if (depth == 0 && !IsTransactionBlock())
+	{
 		late_request_two_phases(QLOG_TWO_PHASE_BEFORE_WRITE);
+		qlog_two_phase_require();
+	}
+	else
+		has_open_writes = true;
 }
 
 /* The ExecutorRun_hook. */
@@ -240,6 +250,13 @@ late_run_hook(QLOG_EXECUTOR_RUN_PARAMETERS)
 		depth--;
 	}
 	PG_END_TRY();
+
+	/*
+	 * A statement that has used queues on this node was not sent to a worker as a whole, so the
+	 * worker waits for our commit.
+	 */
+	if (has_sent_writes && late_may_send_writes(query->plannedstmt) && qlog_two_phase_has_work())
+		has_open_writes = true;
 	if (!late_has_changed_rows(query))
 		return;
 	if (depth == 0 && qlog_require_ack && query->operation == CMD_SELECT)
@@ -286,7 +303,7 @@ late_on_xact(XactEvent event, void *arg)
 	if (event == XACT_EVENT_COMMIT || event == XACT_EVENT_ABORT || event == XACT_EVENT_PREPARE)
 	{
 		rows_since = InvalidSubTransactionId;
-		has_sent_writes = false;
+		has_sent_writes = has_open_writes = false;
 		qlog_forwarded_reset();
 	}
 }

@@ -33,7 +33,7 @@ extern bool qlog_late_writes_has_rows(void);
  */
 extern bool qlog_late_writes_are_possible(void);
 
-/* At PRE_COMMIT, before anything is pinned or logged: ask Citus for two phases if the transaction needs them (two_phase.h). */
+/* At PRE_COMMIT, before anything is pinned or logged: ask Citus for two phases if the transaction needs them, or refuse it (two_phase.h). */
 extern void qlog_late_writes_pre_commit(void);
 
 /* Is this transaction a part of one that Citus runs for a client of another node, where qlog sees all its rows? */

@@ -11,6 +11,7 @@
 #include "catalog/namespace.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_depend.h"
+#include "catalog/pg_extension.h"
 #include "catalog/pg_namespace.h"
 #include "catalog/pg_type.h"
 #include "executor/spi.h"
@@ -18,10 +19,12 @@
 #include "parser/parse_func.h"
 #include "parser/parser.h"
 #include "storage/lmgr.h"
+#include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/guc.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
+#include "utils/rel.h"
 #include "utils/snapmgr.h"
 #include "utils/syscache.h"
 
@@ -29,6 +32,8 @@
 #include "pg/base/citus.h"
 #include "pg/shared/upkeep_call.h"
 #include "pg/xact/stage.h"
+
+#define FIRST_MAJOR_WITH_SETUP 2
 
 static bool has_citus;
 
@@ -47,11 +52,11 @@ two_phase_count_change(Datum arg, int cache, uint32 hash)
 	changes++;
 }
 
-/* Return our schema, or InvalidOid unless it belongs to a superuser. */
+/* Return one of our schemas, or InvalidOid unless it belongs to a superuser. */
 static Oid
-two_phase_schema(void)
+two_phase_schema(const char *name)
 {
-	Oid			schema = get_namespace_oid(QLOG_TWO_PHASE_SCHEMA, /* missing_ok */ true);
+	Oid			schema = get_namespace_oid(name, /* missing_ok */ true);
 	Oid			owner = GetSysCacheOid1(NAMESPACEOID, Anum_pg_namespace_nspowner, ObjectIdGetDatum(schema));
 
 	return OidIsValid(owner) && superuser_arg(owner) ? schema : InvalidOid;
@@ -66,7 +71,7 @@ two_phase_owner(Oid relation)
 List *
 qlog_two_phase_relations(void)
 {
-	Oid			schema = has_citus ? two_phase_schema() : InvalidOid;
+	Oid			schema = has_citus ? two_phase_schema(QLOG_TWO_PHASE_SCHEMA) : InvalidOid;
 	List	   *relations = NIL;
 	Relation	catalog;
 	ScanKeyData keys[2];
@@ -116,7 +121,7 @@ static Oid
 two_phase_find_table(void)
 {
 	List	   *relations = qlog_two_phase_relations();
-	Oid			table = relations == NIL ? InvalidOid : get_relname_relid(QLOG_TWO_PHASE_NAME, two_phase_schema());
+	Oid			table = relations == NIL ? InvalidOid : get_relname_relid(QLOG_TWO_PHASE_NAME, two_phase_schema(QLOG_TWO_PHASE_SCHEMA));
 
 	if (!list_member_oid(relations, table))
 		return InvalidOid;
@@ -145,6 +150,73 @@ bool
 qlog_two_phase_was_on(void)
 {
 	return OidIsValid(found_table);
+}
+
+bool
+qlog_two_phase_is_declined(void)
+{
+	return OidIsValid(two_phase_schema(QLOG_ONE_PHASE_SCHEMA));
+}
+
+/* Return the major version of the extension qlog and set its schema, or return 0 if the database lacks it. */
+static long
+two_phase_read_extension(Oid *schema)
+{
+	Relation	catalog = table_open(ExtensionRelationId, AccessShareLock);
+	long		major = 0;
+	ScanKeyData key;
+	SysScanDesc scan;
+	HeapTuple	row;
+	bool		is_null;
+
+	*schema = InvalidOid;
+	ScanKeyInit(&key, Anum_pg_extension_extname, BTEqualStrategyNumber, F_NAMEEQ, CStringGetDatum("qlog"));
+	scan = systable_beginscan(catalog, ExtensionNameIndexId, true, NULL, 1, &key);
+	if (HeapTupleIsValid(row = systable_getnext(scan)))
+	{
+		major = strtol(TextDatumGetCString(heap_getattr(row, Anum_pg_extension_extversion, RelationGetDescr(catalog), &is_null)), NULL, 10);
+		*schema = ((Form_pg_extension) GETSTRUCT(row))->extnamespace;
+	}
+	systable_endscan(scan);
+	table_close(catalog, AccessShareLock);
+	return major;
+}
+
+bool
+qlog_two_phase_is_missing(void)
+{
+	Oid			schema;
+
+	return has_citus && !qlog_two_phase_is_on() && !qlog_two_phase_is_declined() && qlog_citus_is_installed() &&
+		!qlog_citus_is_worker() && two_phase_read_extension(&schema) >= FIRST_MAJOR_WITH_SETUP;
+}
+
+const char *
+qlog_two_phase_remedy(void)
+{
+	Oid			schema;
+
+	(void) two_phase_read_extension(&schema);
+	return psprintf("SELECT %s()", quote_qualified_identifier(get_namespace_name(schema), "qlog_citus_two_phase"));
+}
+
+/* A step or an event of a long job may be only a row of qlog_jobs. */
+bool
+qlog_two_phase_has_work(void)
+{
+	return qlog_stage.nops > 0 || qlog_stage.ndone > 0 || qlog_stage.nfinishes > 0 || qlog_upkeep_uses_jobs;
+}
+
+/* Citus does not tell on how many workers a transaction has written, so this also refuses one that it would prepare anyway. */
+void
+qlog_two_phase_require(void)
+{
+	if (qlog_two_phase_has_work() && qlog_two_phase_is_missing() && qlog_citus_lists_worker())
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("cannot commit distributed rows together with work on queues"),
+				 errdetail("This database is not set up for commits in two phases, so a crash could keep the rows without their pushes or acks."),
+				 errhint("As a superuser, run %s on the coordinator.", qlog_two_phase_remedy())));
 }
 
 /* Lock the table and return it, or return InvalidOid. It may be dropped or replaced while we wait. */
@@ -213,9 +285,7 @@ two_phase_write(Oid table, QlogTwoPhaseMoment moment)
 void
 qlog_two_phase_request(QlogTwoPhaseMoment moment)
 {
-	/* A step or an event of a long job may be only a row of qlog_jobs. */
-	bool		has_queue_work = qlog_stage.nops > 0 || qlog_stage.ndone > 0 || qlog_stage.nfinishes > 0 || qlog_upkeep_uses_jobs;
-	Oid			table = has_queue_work ? two_phase_lock_table() : InvalidOid;
+	Oid			table = qlog_two_phase_has_work() ? two_phase_lock_table() : InvalidOid;
 
 	if (!OidIsValid(table))
 		return;

@@ -61,13 +61,15 @@ ok($stops{$_}, "a crash has interrupted the commit of the $_") foreach qw(push a
 
 # The coordinator dies before its commit record. The result is the number of rows, of messages, and of rows in a local table.
 foreach my $case (
-	[ 'one worker', '1 0 0', sub { insert($id, $ann) } ],
+	[ 'one worker', '0 0 0', sub { insert($id, $ann) } ],
+	[ 'one worker in one phase', '1 0 0', sub { insert($id, $ann) }, 'select qlog_citus_two_phase(false)' ],
 	[ 'one worker and two_phase', '0 0 0', sub { insert($id, $ann) . 'update two_phase set id = 1;' } ],
-	[ 'two workers', '0 0 0', sub { insert($id, $ann, $bob) } ])
+	[ 'two workers', '0 0 0', sub { insert($id, $ann, $bob) }, 'select qlog_citus_two_phase()' ])
 {
-	my ($name, $result, $writes) = @$case;
+	my ($name, $result, $writes, $setup) = @$case;
 	my $session = $coordinator->session;
 
+	$coordinator->sql($setup) if $setup;
 	$id++;
 	$coordinator->kill_in_remote_commit($workers[0],
 		sub { $session->send_query('begin;' . $writes->() . "insert into twin values ($id); select queue_push('mail', '1'); commit") });

@@ -68,7 +68,27 @@ subtest 'the step of the setup' => sub {
 	is($node->sqlstate('insert into _qlog_citus.two_phase values (true)'), '23514', 'the table stays empty');
 
 	$node->sql('select qlog_citus_two_phase(false)');
-	is($node->sql(q{select to_regnamespace('_qlog_citus') is null}), 't', 'undoing the step leaves nothing');
+	is($node->sql(q{select to_regnamespace('_qlog_citus') is null}), 't', 'undoing the step drops the table');
+};
+
+subtest 'the setup comes with the extension' => sub {
+	my $again = 'set client_min_messages = warning; create extension if not exists qlog';
+	my $restoring = q{set check_function_bodies = off; select from set_config('search_path', '', false);};
+
+	$node->sql('insert into pg_dist_node values (0), (1)');
+	is(stderr_of($again) . check(), 'warning', 'the choice of one phase holds');
+	$node->sql('drop schema _qlog_citus_one_phase; set role app; create schema _qlog_citus_one_phase');
+	is(stderr_of("$restoring $again") . check(), 'warning', 'a restore makes no setup');
+	$node->sql('update pg_dist_local_group set groupid = 1');
+	is($node->sql("$again; select to_regnamespace('_qlog_citus') is null"), 't', 'nor does a worker');
+	$node->sql('update pg_dist_local_group set groupid = 0; delete from pg_dist_node');
+	is(stderr_of($again) . check(), 'warning', 'nor does a database that may yet become a worker');
+	$node->sql('insert into pg_dist_node values (0), (1)');
+	like(stderr_of("set role app; $again"), qr/could not set up commits in two phases.*run SELECT public.qlog_citus_two_phase\(\)/s, 'an ordinary role is warned');
+	is(stderr_of('set client_min_messages = warning; alter extension qlog update') . check(), 'ok', "an update makes it, in spite of an ordinary role's schema");
+	is(stderr_of("$restoring create schema _qlog_citus") . check(), 'warning', "it gives way to a dump's schema");
+	is(stderr_of($again) . check(), 'ok', 'CREATE EXTENSION replaces that');
+	$node->sql('drop schema _qlog_citus_one_phase; select qlog_citus_two_phase(false)');
 };
 
 my $forwarded = q{set application_name = 'citus_internal gpid=1';};

@@ -135,6 +135,32 @@ $old_session->value("begin; $write $push commit");
 is($coordinator->sql('select qlog_citus_two_phase(false)'), 't', 'the setup is undone');
 is(prepares("begin; $write $push commit") . ' ' . checks(), '0 ok warning', '... which the check reports');
 is($old_session->query("begin; $write $push commit")->{error}, undef, '... and an open session notices');
+$coordinator->sql('alter extension qlog update; create extension if not exists qlog');
+is(prepares("begin; $write $push commit"), 0, '... and an update does not bring it back');
+
+subtest 'a missing setup' => sub {
+	my $counts = q{select (select count(*) from orders), (select count(*) from qlog_messages where queue = 'mail')};
+
+	$coordinator->sql('drop schema _qlog_citus_one_phase');
+	my $before = $coordinator->sql($counts);
+	like(prepares($_), qr/^ERROR: +cannot commit distributed rows/, "refused: $_")
+	  foreach "begin; $write $push commit",
+	  "begin; $push $write commit",
+	  "begin; select place($ann); $push commit",
+	  "begin; $write delete from qlog_messages where queue = 'mail'; commit",
+	  'select both_in_one()',
+	  "insert into orders values ($ann, 1, queue_push('mail', '1'))",
+	  "insert into orders select $ann, 1 from queue_pop('mail', auto_ack => true)";
+	is($coordinator->sql($counts), $before, 'these have changed nothing');
+	is(prepares($_), 0, "not refused: $_")
+	  foreach "begin; $write commit", "$push $write", "begin; select from orders; insert into plain values (1); $push commit";
+
+	my $refusal = $coordinator->session->query("begin; $write $push commit");
+	is($refusal->{error}, '55000', 'the refusal has its SQLSTATE');
+	$coordinator->sql($refusal->{fields}{H} =~ /run (SELECT .*) on the coordinator/);
+	is(prepares("begin; $write $push commit"), 1, 'its hint helps');
+	$coordinator->sql('select qlog_citus_two_phase(false)');
+};
 $workers[1]->sql(q{select queue_create('own')});
 like(
 	$coordinator->script("set citus.enable_schema_based_sharding = on; begin; select qlog_citus_two_phase(); $write $push commit"),

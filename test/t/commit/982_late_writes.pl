@@ -265,4 +265,19 @@ foreach my $case (
 	is($node->sql("select last_value - $before from requests"), $requests, "requests for two phases: $script");
 }
 
+# Without the table, a commit that would need it is refused.
+$node->sql('drop schema _qlog_citus cascade; insert into pg_dist_node values (0), (1)');
+foreach my $case (
+	[ '55000', "insert into remote values (1); $push" ],
+	[ '55000', "$ack; insert into remote values (1)" ],
+	[ undef, "insert into local values (1); select from remote; $push" ],
+	[ undef, 'insert into remote values (1)' ],
+	[ undef, "select qlog_citus_two_phase(false); insert into remote values (1); $push" ])
+{
+	my ($state, $script) = @$case;
+
+	begin_case();
+	is($node->sqlstate("begin; $script; commit"), $state, "without the setup: $script");
+}
+
 done_testing();
