@@ -112,7 +112,7 @@ SELECT queue_create('twice');
 SELECT queue_subscribe('twice', 'g');
 SELECT count(*) FROM queue_push_batch('twice', ARRAY['1', '2']);
 SELECT sum(queue_reject(lease_id, ARRAY[message_id])) FROM queue_pop('twice', 2, consumer_group => 'g');
-SELECT queue_redrive('twice', 'g');
+SELECT queue_redrive('twice', 'g', only_group => false);
 CREATE TEMP TABLE copies AS SELECT lease_id, message_id, payload::text FROM queue_pop('twice', 4);
 SELECT job_ack(lease_id, message_id, payload) FROM (SELECT DISTINCT * FROM copies WHERE payload = '1') AS first;
 SELECT job_ack_batch('twice', lease_id, array_agg(message_id), array_agg(payload)) FROM copies WHERE payload = '2' GROUP BY lease_id;

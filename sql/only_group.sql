@@ -1,4 +1,4 @@
--- A redrive with only_group reaches the consumer group that failed, and no other.
+-- A redrive reaches the consumer group that failed, and no other unless only_group is false.
 CREATE FUNCTION taken(g text) RETURNS text LANGUAGE sql AS
 $$ SELECT string_agg(payload::text || '/' || attempt, ' ') FROM queue_pop('one', 100, g, auto_ack => true) $$;
 SELECT queue_create('one', '{"consumed_retention": "1 h"}'), queue_create('one b'), queue_subscribe('one', 'mail'), queue_subscribe('one', 'audit');
@@ -27,6 +27,17 @@ SELECT queue_redrive('one', only_group => true);
 SELECT taken(NULL), taken('mail'), taken('audit'), taken('late');
 SELECT depth, dead, dropped, pushed FROM qlog_stat_queues WHERE queue = 'one';
 SELECT queue_redrive('one', to_queue => 'one b', only_group => true);
+-- Each form has that default. Another queue gives the message to all its groups.
+SELECT queue_push('one', '6', 'k') IS NOT NULL AS id, queue_subscribe('one b', 'second');
+SELECT taken(NULL), taken('audit'), queue_reject(lease_id) FROM queue_pop('one', 1, 'mail');
+SELECT queue_redrive('one', 'mail');
+SELECT taken(NULL), taken('audit'), queue_reject(lease_id) FROM queue_pop('one', 1, 'mail');
+SELECT queue_redrive('one', 'mail', 1::bigint, to_queue => 'one');
+SELECT taken(NULL), taken('audit'), queue_reject(lease_id) FROM queue_pop('one', 1, 'mail');
+SELECT queue_redrive('one', 'mail', only_group => NULL);
+SELECT taken(NULL), taken('audit'), queue_reject(lease_id) FROM queue_pop('one', 1, 'mail');
+SELECT queue_redrive('one', 'mail', 1::bigint, to_queue => 'one b');
+SELECT consumer_group, payload FROM qlog_messages WHERE queue = 'one b' ORDER BY 1;
 -- The calls of version 1.0 still find one function.
 PREPARE untyped AS SELECT queue_redrive($1, $2, $3, $4, $5);
 EXECUTE untyped('one', NULL, NULL, NULL, NULL);

@@ -27,7 +27,7 @@ SELECT queue_push('idle', '7', 'e', deliver_at => now() + interval '1 day') IS N
 SELECT partitions('idle', 'b c e f');
 -- What kept them ends.
 SELECT queue_ack(lease_id) FROM qlog_leases WHERE queue = 'idle' AND consumer_group = '';
-SELECT queue_redrive('idle');
+SELECT queue_redrive('idle', only_group => false);
 SELECT consume('idle', 'd');
 SELECT payload FROM queue_pop('idle', partition => 'd', consumer_group => 'second', auto_ack => true);
 SELECT partitions('idle', 'b e f');

@@ -92,6 +92,18 @@ gives(q{
 	select queue_ack(:lease_id, array[:'message_id'::uuid], true), queue_ack(:lease_id), queue_ack(-1), queue_renew(:lease_id) is null},
 	'1|t|1 1 1 1|1|bad 1 1|1|0|t', 'every answer finds the node of its lease');
 gives(q{
+	select queue_push('two', '1') \gset
+	select queue_subscribe('two', 'g', 'oldest') \gset
+	select count(*) from queue_pop('two', consumer_group => 'g', auto_ack => true);
+	select queue_reject(lease_id) from queue_pop('two') \gset
+	select queue_redrive('two', batch => 1::bigint);
+	select count(*) from queue_pop('two', consumer_group => 'g');
+	select queue_reject(lease_id) from queue_pop('two') \gset
+	select queue_redrive('two', only_group => false);
+	select count(*) from queue_pop('two', consumer_group => 'g');
+	select queue_drop('two') \gset},
+	'1 1 0 1 1', 'a redrive reaches other groups only on request');
+gives(q{
 	select queue_create('e'::varchar, '{"Retry_Delay": "0"}'::varchar, true), queue_set('e', 'dead_letters', true);
 	select queue_push('e', '1', partition => 42, dedup_id => 7, headers => '{"h": 2}'::varchar) as id \gset
 	select queue_push('e', '2'::jsonb, 42) \gset
