@@ -57,12 +57,14 @@ SELECT count(DISTINCT id) FROM queue_push_batch_bytea('dd batch', ARRAY['1', '2'
 SELECT count(*), count(DISTINCT id) FROM queue_push_batch('dd many', (SELECT array_agg(i::text) FROM generate_series(1, 5000) AS i), dedup_ids => (SELECT array_agg('d' || i % 2500) FROM generate_series(1, 5000) AS i)) AS id;
 SELECT count(*), count(DISTINCT dedup_id), max(payload::text::int) FROM queue_peek('dd many', batch => 10000);
 
--- The window: 0 turns it off, a short one ends.
+-- The window: 0 turns it off, a short one ends once the message is finished.
 SELECT queue_create('dd off', '{"dedup_window": "0 s"}'), queue_create('dd short', '{"dedup_window": "200 ms"}');
 SELECT queue_push('dd off', '1', dedup_id => 'a') <> queue_push('dd off', '2', dedup_id => 'a') AS two;
 SELECT payload, dedup_id FROM queue_peek('dd off');
 SELECT queue_push('dd short', '1', dedup_id => 'a') AS s \gset
 SELECT pg_sleep(0.25);
+SELECT queue_push('dd short', '2', dedup_id => 'a') = :'s' AS unfinished;
+SELECT payload FROM queue_pop('dd short', 9, auto_ack => true);
 SELECT queue_push('dd short', '2', dedup_id => 'a') AS t \gset
 SELECT :'s' <> :'t' AS anew;
 

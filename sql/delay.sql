@@ -86,7 +86,7 @@ COMMIT;
 SELECT wait_for('later own', 2);
 SELECT partition, payload FROM queue_peek('later own') ORDER BY payload::text;
 
--- Cancelled: once, and its dedup id is free again; not a finished message, nor one of another queue.
+-- Cancelled: at COMMIT, and its dedup id is free again; not a finished message, nor one of another queue.
 SELECT queue_push('later', '8', deliver_at => now() + interval '1 h', dedup_id => 'x') AS e \gset
 SELECT queue_push('later', '9', dedup_id => 'x') = :'e' AS same;
 SELECT queue_cancel('later own', :'e'), queue_cancel('later', :'d'), queue_cancel('later', gen_random_uuid());

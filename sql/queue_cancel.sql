@@ -4,7 +4,9 @@ SELECT queue_push('cancel', '1', 'p') AS a, queue_push('cancel', '2', 'p', 'x') 
 SELECT queue_cancel('cancel other', :'b') AS other_queue;
 BEGIN;
 SELECT queue_cancel('cancel', :'b') AS ready;
+SELECT queue_cancel('cancel', :'b') AS twice, queue_push('cancel', '5', 'p', 'x') <> :'b' AS dedup_free;
 ROLLBACK;
+SELECT queue_cancel('cancel', :'b') AS rolled_back;
 SELECT queue_cancel('cancel', :'b') AS again, (SELECT count(*) FROM queue_peek_message('cancel', :'b')) AS seen, queue_push('cancel', '5', 'p', 'x') <> :'b' AS dedup_free;
 SELECT lease_id FROM queue_pop('cancel', 1, 'g') \gset
 SELECT queue_cancel('cancel', :'a') AS held;
@@ -51,6 +53,16 @@ SELECT partition, count(DISTINCT message_id) FROM qlog_delayed_messages WHERE qu
 BEGIN;
 SELECT queue_cancel_delayed('cancel');
 ROLLBACK;
+SELECT ready, delayed FROM depth WHERE queue = 'cancel';
+-- It takes the transaction's earlier pushes too, but not its later ones, nor what it has made due.
+BEGIN;
+SELECT count(*) FROM queue_reschedule('cancel', ARRAY(SELECT message_id FROM qlog_messages WHERE queue = 'cancel' AND payload::text = '2'), now());
+SELECT num_nonnulls(queue_push('cancel', '"earlier"'), queue_push('cancel', '"ready"', delay => '0'));
+SELECT queue_cancel_delayed('cancel');
+SELECT num_nonnulls(queue_push('cancel', '"later"'));
+SELECT payload FROM qlog_messages WHERE queue = 'cancel' ORDER BY payload::text COLLATE "C";
+ROLLBACK;
+SELECT queue_cancel_delayed('cancel');
 SELECT ready, delayed FROM depth WHERE queue = 'cancel';
 SELECT queue_push('cancel', '1', 'p', 'y') <> :'a' AS dedup_free;
 SELECT queue_drop('cancel'), queue_drop('cancel other');

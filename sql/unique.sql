@@ -145,7 +145,7 @@ SELECT queue_push('u', '49'::json, on_duplicate => 'replace') IS NULL;
 ROLLBACK;
 SELECT pg_temp.drain('u');
 
--- Changing to window forgets the ids. There, a replacement is stored even if its twin is finished, and renews the window.
+-- Changing to window keeps the ids of the messages that wait. There, a replacement is stored even if its twin is finished, and renews the window.
 SELECT pg_temp.push('u', 50) \gset
 SELECT queue_set('u', 'dedup_until', 'window'), queue_set('u', 'dedup_window', '1 h');
 SELECT pg_temp.push('u', 51) \gset

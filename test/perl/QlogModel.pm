@@ -212,22 +212,11 @@ sub expire
 	return;
 }
 
-# Takes over the answer of queue_cancel; returns '' or the reason why it is wrong. A message can be cancelled if no group holds it
-# and some group still wants it. An expired one may have been dropped already.
-sub cancel
+sub is_leased
 {
-	my ($self, $n, $cancelled) = @_;
-	my @states = grep { exists $_->{$n} } values %{ $self->{state} };
-	my @wanting = grep { $_->{$n} =~ /ready|dying/ } @states;
+	my ($self, $n) = @_;
 
-	return $cancelled ? "message $n was cancelled by the transaction that has deleted it" : '' if $self->{locks}{"deleted $n"};
-	return $cancelled ? '' : "delayed message $n was not cancelled" if defined delete $self->{delayed}{$n};
-	return $cancelled ? "message $n was cancelled while it was leased" : '' if grep { $_->{$n} eq 'leased' } @states;
-	return "message $n was cancelled though no group wanted it" if $cancelled && !@wanting;
-	return "message $n is ready and was not cancelled" if !$cancelled && @wanting && !$self->{expired}{$n};
-	$_->{$n} = 'done' foreach @wanting;
-	$self->{purged}{$n} = 1 if $cancelled;
-	return '';
+	return scalar grep { ($_->{$n} // '') eq 'leased' } values %{ $self->{state} };
 }
 
 # The groups that have not finished a message.

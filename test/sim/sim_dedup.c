@@ -154,6 +154,7 @@ look_up(SimProc *p, const SimTarget *target, QcDedupVerdict *verdict)
 	*verdict = twin.verdict;
 	lookup.ended = w->now;
 	lookup.twin = twin.verdict == QC_DEDUP_VOID ? SIM_NONE : sim_dedup_number(&twin);
+	lookup.lingers = twin.verdict == QC_DEDUP_TAKEN && twin.lingers;
 	lookup.unsettled = twin.verdict == QC_DEDUP_UNSETTLED;
 	w->totals.twins += lookup.twin != SIM_NONE;
 	return sim_oracle_looked_up(w->oracle, &lookup);
@@ -180,6 +181,7 @@ sim_dedup_claim(SimWork *work, SimTarget *target)
 	QcState    *st = work->server->st;
 	uint64_t	queue = work->w->oracle->queues[target->queue].id;
 	QcDedupVerdict verdict = QC_DEDUP_VOID;
+	QcDedupClaimant other;
 	QcDedupKey	key;
 
 	target->dedup = choose_id(work->w, target);
@@ -189,9 +191,9 @@ sim_dedup_claim(SimWork *work, SimTarget *target)
 			return false;
 	if (target->queue != work->created && !look_up(p, target, &verdict))
 		return false;
-	if (verdict != QC_DEDUP_VOID || qc_dedup_is_claimed(st, queue, key, p->number))
+	if (verdict != QC_DEDUP_VOID || qc_dedup_is_claimed(st, queue, key, p->number, &other))
 		return false;
-	if (!qc_dedup_claim(st, key, p->number))
+	if (!qc_dedup_claim(st, key, (QcDedupClaimant) {.pid = p->number & 0xffff}))
 		qc_dedup_claim_queue(st, queue, p->number);
 	work->claims[work->nclaims++] = key;
 	return true;

@@ -297,6 +297,7 @@ typedef struct SimLookup
 	bool		damage;			/* a log may be damaged */
 	uint32_t	twin;			/* the message, SIM_NONE = none */
 	bool		unsettled;		/* ... whose commit is under way */
+	bool		lingers;		/* ... or counts only because it is unfinished */
 } SimLookup;
 
 typedef struct SimSeenQueue

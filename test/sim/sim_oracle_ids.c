@@ -34,7 +34,7 @@ may_hold(const SimOracle *o, const SimMessage *m, const SimLookup *lookup)
 		return t->began != 0 && (t->fate == SIM_OPEN || t->told >= lookup->moment || t->undone >= lookup->moment);
 	if (t->began == 0 || t->fate == SIM_ABORTED || t->fate == SIM_OUT || (t->joint && !t->visible))
 		return false;
-	return (m->cancelled == 0 || m->cancelled >= lookup->moment) && in_window(m, lookup, lookup->began);
+	return (m->cancelled == 0 || m->cancelled >= lookup->moment) && (lookup->lingers || in_window(m, lookup, lookup->began));
 }
 
 /* Damage to the record of a message that is gone puts no queue out of service, and costs its id. */
@@ -43,7 +43,10 @@ must_hold(const SimOracle *o, const SimMessage *m, const SimLookup *lookup)
 {
 	SimFate		fate = o->txns[m->txn].fate;
 
-	if ((fate != SIM_COMMITTED && fate != SIM_WEAK && fate != SIM_IN) || m->cancelling || !in_window(m, lookup, lookup->ended))
+	/* A message that is not due yet is surely unfinished. Beyond the window, damage costs its id. */
+	bool		waits = m->due > lookup->ended && !lookup->damage;
+
+	if ((fate != SIM_COMMITTED && fate != SIM_WEAK && fate != SIM_IN) || m->cancelling || !(waits || in_window(m, lookup, lookup->ended)))
 		return false;
 	if (lookup->damage && m->gone)
 		return false;

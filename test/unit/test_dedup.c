@@ -18,6 +18,8 @@
 #define CLAIMS_MAX 4096			/* that fit the machine's dedup memory */
 
 static Machine m;
+static const QcDedupClaimant pusher = {.pid = 7, .term = QC_DEDUP_FOR_SUBTRANSACTION, .transaction = 900};
+static QcDedupClaimant other;
 
 static QcDedupKey
 key_of(uint64_t partition, uint32_t n)
@@ -61,6 +63,22 @@ push(uint64_t queue, uint32_t n)
 	return machine_log(&m, 77, false, NULL);
 }
 
+/* Let retention remove all messages of a queue, so that only the window holds their ids. */
+static void
+finish_all(uint64_t queue)
+{
+	QcPartition *partition = qc_partition_by_id(m.st, 100 + queue);
+
+	qc_retain_below(m.st, partition, partition->stable);
+}
+
+static void
+push_finished(uint64_t queue, uint32_t n)
+{
+	machine_settle(&m, push(queue, n), true);
+	finish_all(queue);
+}
+
 static void
 begin(void)
 {
@@ -73,15 +91,16 @@ static void
 test_claim(void)
 {
 	begin();
-	CHECK(qc_dedup_claim(m.st, key_of(Q1_PARTITION, 1), 7));
-	CHECK(qc_dedup_is_claimed(m.st, 1, key_of(Q1_PARTITION, 1), 8));
-	CHECK(!qc_dedup_is_claimed(m.st, 1, key_of(Q1_PARTITION, 1), 7));
-	CHECK(!qc_dedup_is_claimed(m.st, 1, key_of(Q1_PARTITION, 2), 8));
-	CHECK(!qc_dedup_is_claimed(m.st, 2, key_of(102, 1), 8));
+	CHECK(qc_dedup_claim(m.st, key_of(Q1_PARTITION, 1), pusher));
+	CHECK(qc_dedup_is_claimed(m.st, 1, key_of(Q1_PARTITION, 1), 8, &other));
+	CHECK(other.pid == 7 && other.term == QC_DEDUP_FOR_SUBTRANSACTION && other.transaction == 900);
+	CHECK(!qc_dedup_is_claimed(m.st, 1, key_of(Q1_PARTITION, 1), 7, &other));
+	CHECK(!qc_dedup_is_claimed(m.st, 1, key_of(Q1_PARTITION, 2), 8, &other));
+	CHECK(!qc_dedup_is_claimed(m.st, 2, key_of(102, 1), 8, &other));
 	qc_dedup_unclaim(m.st, key_of(Q1_PARTITION, 1), 8);
-	CHECK(qc_dedup_is_claimed(m.st, 1, key_of(Q1_PARTITION, 1), 8));
+	CHECK(qc_dedup_is_claimed(m.st, 1, key_of(Q1_PARTITION, 1), 8, &other));
 	qc_dedup_unclaim(m.st, key_of(Q1_PARTITION, 1), 7);
-	CHECK(!qc_dedup_is_claimed(m.st, 1, key_of(Q1_PARTITION, 1), 8));
+	CHECK(!qc_dedup_is_claimed(m.st, 1, key_of(Q1_PARTITION, 1), 8, &other));
 	machine_end(&m);
 }
 
@@ -92,14 +111,15 @@ test_claim_queue(void)
 	uint32_t	n = 0;
 
 	begin();
-	while (qc_dedup_claim(m.st, key_of(Q1_PARTITION, n), 7))
+	while (qc_dedup_claim(m.st, key_of(Q1_PARTITION, n), pusher))
 		n++;
 	CHECK_U64(n, CLAIMS_MAX);
 	qc_dedup_claim_queue(m.st, 1, 7);
-	CHECK(qc_dedup_is_claimed(m.st, 1, key_of(Q1_PARTITION, n), 8));
-	CHECK(!qc_dedup_is_claimed(m.st, 2, key_of(102, n), 8));
+	CHECK(qc_dedup_is_claimed(m.st, 1, key_of(Q1_PARTITION, n), 8, &other));
+	CHECK_U64(other.term, QC_DEDUP_FOR_COMMIT);
+	CHECK(!qc_dedup_is_claimed(m.st, 2, key_of(102, n), 8, &other));
 	qc_dedup_unclaim_queues(m.st, 7);
-	CHECK(!qc_dedup_is_claimed(m.st, 1, key_of(Q1_PARTITION, n), 8));
+	CHECK(!qc_dedup_is_claimed(m.st, 1, key_of(Q1_PARTITION, n), 8, &other));
 	machine_end(&m);
 }
 
@@ -141,13 +161,37 @@ static void
 test_window(void)
 {
 	begin();
-	machine_settle(&m, push(1, 1), true);
+	push_finished(1, 1);
 	machine_go_on(&m, WINDOW - 1);
 	CHECK_U64(find(Q1_PARTITION, 1).verdict, QC_DEDUP_TAKEN);
 	machine_go_on(&m, 1);
 	CHECK_U64(find(Q1_PARTITION, 1).verdict, QC_DEDUP_VOID);
-	machine_settle(&m, push(1, 1), true);
+	push_finished(1, 1);
 	CHECK_U64(find(Q1_PARTITION, 1).cell.pushed_at, m.now);
+	machine_end(&m);
+}
+
+/* Beyond the window, an id counts while its message is unfinished, unless deduplication is off. */
+static void
+test_lingering(void)
+{
+	QcOptions  *options;
+
+	begin();
+	options = &qc_queue_by_id(m.st, 1)->options;
+	machine_settle(&m, push(1, 1), true);
+	CHECK(!find(Q1_PARTITION, 1).lingers);
+	machine_go_on(&m, DAY);
+	options->value[QC_OPT_DEDUP_SINCE] = m.now;
+	CHECK_U64(find(Q1_PARTITION, 1).verdict, QC_DEDUP_TAKEN);
+	CHECK(find(Q1_PARTITION, 1).lingers);
+	CHECK(!qc_dedup_is_void(m.st, &qc_dedup_slot(m.st, 1)->cell, 1, m.now));
+	options->value[QC_OPT_DEDUP_WINDOW] = 0;
+	CHECK(qc_dedup_is_void(m.st, &qc_dedup_slot(m.st, 1)->cell, 1, m.now));
+	options->value[QC_OPT_DEDUP_WINDOW] = WINDOW;
+	finish_all(1);
+	CHECK(find(Q1_PARTITION, 1).met_void);
+	CHECK_U64(find(Q1_PARTITION, 1).verdict, QC_DEDUP_VOID);
 	machine_end(&m);
 }
 
@@ -156,10 +200,10 @@ static void
 test_longer(void)
 {
 	begin();
-	machine_settle(&m, push(1, 1), true);
-	machine_settle(&m, push(2, 1), true);
+	push_finished(1, 1);
+	push_finished(2, 1);
 	machine_go_on(&m, 10000);
-	machine_settle(&m, push(1, 2), true);
+	push_finished(1, 2);
 	qc_queue_by_id(m.st, 1)->options.value[QC_OPT_DEDUP_SINCE] = m.now;
 	CHECK_U64(find(Q1_PARTITION, 1).verdict, QC_DEDUP_VOID);
 	CHECK_U64(find(Q1_PARTITION, 2).verdict, QC_DEDUP_TAKEN);
@@ -172,12 +216,12 @@ static void
 test_window_of_caller(void)
 {
 	begin();
-	machine_settle(&m, push(1, 1), true);
+	push_finished(1, 1);
 	machine_go_on(&m, WINDOW / 2);
 	qc_queue_by_id(m.st, 1)->options.value[QC_OPT_DEDUP_WINDOW] = WINDOW / 2;
 	CHECK_U64(find(Q1_PARTITION, 1).verdict, QC_DEDUP_VOID);
 	qc_queue_by_id(m.st, 1)->options.value[QC_OPT_DEDUP_WINDOW] = DAY;
-	machine_settle(&m, push(1, 2), true);
+	push_finished(1, 2);
 	machine_go_on(&m, WINDOW);
 	CHECK_U64(find(Q1_PARTITION, 2).verdict, QC_DEDUP_VOID);
 	machine_end(&m);
@@ -226,10 +270,10 @@ test_clock_steps(void)
 		bool		busy = i % 2 == 1;
 
 		begin();
-		machine_settle(&m, push(1, 1), true);
+		push_finished(1, 1);
 		machine_go_on(&m, DAY - WINDOW / 2);
 		if (busy)
-			machine_settle(&m, push(1, 2), true);
+			push_finished(1, 2);
 		machine_go_on(&m, WINDOW / 2);
 		for (int s = 0; s < 2; s++)
 		{
@@ -239,7 +283,7 @@ test_clock_steps(void)
 		}
 		CHECK(qc_dedup_is_void(m.st, &qc_dedup_slot(m.st, 1)->cell, 1, m.now));
 		CHECK_U64(find(Q1_PARTITION, 1).verdict, QC_DEDUP_VOID);
-		machine_settle(&m, push(1, 3), true);
+		push_finished(1, 3);
 		machine_go_on(&m, WINDOW / 2 - 1);
 		CHECK_U64(find(Q1_PARTITION, 2).verdict, busy ? QC_DEDUP_TAKEN : QC_DEDUP_VOID);
 		machine_go_on(&m, 1);
@@ -258,11 +302,11 @@ test_many_steps_back(void)
 	for (uint32_t steps = 2; steps <= QC_DEDUP_STEPS + 3; steps++)
 	{
 		begin();
-		machine_settle(&m, push(1, 100), true);
+		push_finished(1, 100);
 		machine_go_on(&m, WINDOW);
 		for (uint32_t n = 0; n < steps; n++)
 		{
-			machine_settle(&m, push(1, n), true);
+			push_finished(1, n);
 			machine_go_on(&m, 1000);
 			set_clock(-WINDOW / 20);
 		}
@@ -287,10 +331,10 @@ test_clock_behind(void)
 {
 	begin();
 	set_clock(-3650 * DAY);
-	machine_settle(&m, push(1, 1), true);
+	push_finished(1, 1);
 	machine_go_on(&m, 10000);
 	qc_queue_by_id(m.st, 1)->options.value[QC_OPT_DEDUP_SINCE] = m.now;
-	machine_settle(&m, push(1, 2), true);
+	push_finished(1, 2);
 	set_clock(3650 * DAY);
 	CHECK_U64(find(Q1_PARTITION, 1).verdict, QC_DEDUP_VOID);
 	machine_go_on(&m, WINDOW - 1);
@@ -306,8 +350,8 @@ test_drop(void)
 	QcQueueDrop drop = {.queue = 1};
 
 	begin();
-	machine_settle(&m, push(1, 0), true);
-	machine_settle(&m, push(2, 0), true);
+	push_finished(1, 0);
+	push_finished(2, 0);
 	machine_op_effect(&m, QC_EFFECT_QUEUE_DROP, &drop, NULL, 0, 0);
 	(void) machine_log(&m, 0, true, NULL);
 	CHECK_U64(find(Q1_PARTITION, 0).verdict, QC_DEDUP_VOID);
@@ -315,7 +359,7 @@ test_drop(void)
 	machine_end(&m);
 }
 
-/* The window counts from the push, however much later the entry, or a copy, is logged. A copy counts at once. */
+/* The window counts from the push, however much later the entry, or a copy, is logged. */
 static void
 test_late_copy(void)
 {
@@ -327,8 +371,9 @@ test_late_copy(void)
 	give_id(1, m.now - WINDOW / 2);
 	m.ops[0].moved = true;
 	open = machine_log(&m, 77, false, NULL);
-	CHECK_U64(find(Q1_PARTITION, 1).verdict, QC_DEDUP_TAKEN);
+	CHECK_U64(find(Q1_PARTITION, 1).verdict, QC_DEDUP_UNSETTLED);
 	machine_settle(&m, open, true);
+	finish_all(1);
 	machine_go_on(&m, WINDOW / 2 - 1);
 	CHECK_U64(find(Q1_PARTITION, 1).verdict, QC_DEDUP_TAKEN);
 	machine_go_on(&m, 1);
@@ -343,6 +388,7 @@ main(void)
 	UNIT_RUN(test_claim_queue);
 	UNIT_RUN(test_fate);
 	UNIT_RUN(test_window);
+	UNIT_RUN(test_lingering);
 	UNIT_RUN(test_longer);
 	UNIT_RUN(test_window_of_caller);
 	UNIT_RUN(test_longer_unsettled);

@@ -2,6 +2,7 @@
  * test_discard.c
  *		Cancelled and expired messages (core/delivery/discard.h), and the bounded searches that find delayed ones.
  */
+#include "cancel.h"
 #include "machine.h"
 #include "portrait.h"
 #include "unit.h"
@@ -54,7 +55,7 @@ cancel(uint64_t partition, uint64_t position)
 {
 	QcCancel	effect = {.side = partition, .position = position};
 
-	if (!qc_discard_may_cancel(m.st, partition, position, INT64_MAX))
+	if (!cancel_is_possible(m.st, partition, position))
 		return false;
 	log_effect(QC_EFFECT_CANCEL, &effect, NULL, 0);
 	return true;

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "core/read/hashes.h"
+#include "core/delivery/retain.h"
 #include "core/recover/dedup_rebuild.h"
 #include "core/space/rewrite.h"
 #include "core/state/dedup.h"
@@ -136,6 +137,7 @@ test_impossible(void)
 
 static uint64_t next_seq;
 static uint64_t rebuild_reads;	/* of the last rebuild */
+static bool all_finished;		/* the messages are, by the time of a rebuild */
 
 static void
 fill_file(uint64_t file)
@@ -201,6 +203,8 @@ rebuild(const Rows *rows, int64_t since, uint64_t *digest)
 		return 0;
 	queue = qc_queue_by_id(run.st, 1);
 	queue->options.value[QC_OPT_DEDUP_WINDOW] = NOW - since + 1;
+	if (all_finished)
+		qc_retain_below(run.st, qc_partition_by_id(run.st, 101), 3 * IN_FILE);
 	rebuild_reads = sim_disk_count(hand.disk, SIM_OP_READ);
 	CHECK_U64(qc_dedup_rebuild(dedup_files(), &run.cache, NOW, &damaged, &err), QC_OK);
 	rebuild_reads = sim_disk_count(hand.disk, SIM_OP_READ) - rebuild_reads;
@@ -365,7 +369,7 @@ test_none(void)
 	end();
 }
 
-/* Files of before the window are not opened, with or without derived ones. */
+/* Files of before the window are opened only for unfinished messages, with or without derived ones. */
 static void
 test_since(void)
 {
@@ -378,7 +382,11 @@ test_since(void)
 	for (uint64_t file = 1; file <= 2; file++)
 		CHECK_U64(qc_read_build(&hand.files, 1, file, QC_BUILD_HASHES, &err), QC_OK);
 
+	CHECK_U64(rebuild(NULL, hand.clock + 3 + RECORDS + 2, &digest), 3 * IN_FILE / 2);
+	run_end(&run);
+
 	/* from the third record of file 2 on: its messages 24, 26, ..., then those of file 3 */
+	all_finished = true;
 	CHECK_U64(rebuild(NULL, hand.clock + 3 + RECORDS + 2, &digest), (2 * IN_FILE - 2 * MESSAGES) / 2);
 
 	/* only the end of file 3: neither .qhsh is opened */

@@ -9,6 +9,7 @@
  * as their own commits log it.  Each seed runs again with outcomes that are logged late, and with a follower (shadow.h).
  */
 #include "answered.h"
+#include "cancel.h"
 #include "fixture.h"
 #include "play.h"
 #include "portrait.h"
@@ -393,7 +394,7 @@ discard_run(const QcDeliver *deliver, const QcRun *chosen, bool leased)
 	QcExpireItem item = {chosen->partition, chosen->first, chosen->count, 0};
 	QcCancel	cancel = {chosen->partition, chosen->first + chosen->count - 1};
 
-	if (below(2) == 0 && qc_discard_may_cancel(run.st, cancel.side, cancel.position, INT64_MAX))
+	if (below(2) == 0 && cancel_is_possible(run.st, cancel.side, cancel.position))
 		stage_effect(QC_EFFECT_CANCEL, &cancel, NULL, 0, 0);
 	else
 		stage_effect(QC_EFFECT_EXPIRE, &expire, &item, sizeof(item), 1);

@@ -35,15 +35,7 @@ lookup_judge_pending(QcState *st, const QcPartition *partition, const QcDedupCel
 		qc_step(st);
 	if (pending == NULL || cell->position >= pending->first + pending->count || pending->settled == 2)
 		return QC_DEDUP_VOID;
-	if (pending->settled != 0)
-		return QC_DEDUP_TAKEN;
-
-	/*
-	 * If a copy is undone, its original has the id again, unless that is a dead letter and ids end
-	 * with their messages.
-	 */
-	return cell->kind == QC_DEDUP_MOVED && !qc_options_until_done(&QC_AT(st, QcQueue, partition->queue)->options) ?
-		QC_DEDUP_TAKEN : QC_DEDUP_UNSETTLED;
+	return pending->settled != 0 ? QC_DEDUP_TAKEN : QC_DEDUP_UNSETTLED;
 }
 
 /* Return the time since a cell's push. No step of the clock makes it younger. */
@@ -76,9 +68,9 @@ lookup_is_forgotten(const QcState *st, const QcQueue *queue, const QcDedupCell *
 						  (cell->pushed_at < since && since <= st->clock.behind_to));
 }
 
-/* Judge a settled cell of a queue whose ids last until their messages are done. `partition` is NULL if it sleeps. */
+/* Judge a settled cell that lingers. `partition` is NULL if it sleeps. */
 static QcDedupVerdict
-lookup_judge_until_done(QcState *st, const QcQueue *queue, QcPartition *partition, const QcDedupCell *cell)
+lookup_judge_lingering(QcState *st, const QcQueue *queue, QcPartition *partition, const QcDedupCell *cell)
 {
 	QcHolders	found;
 
@@ -100,10 +92,22 @@ lookup_judge_until_done(QcState *st, const QcQueue *queue, QcPartition *partitio
 	return found.unfinished || found.unsettled ? QC_DEDUP_TAKEN : QC_DEDUP_VOID;
 }
 
-/* Judge a cell. Without `exact`, one that is not stable is UNSETTLED, which saves a search for its entry. */
-static QcDedupVerdict
-lookup_judge(QcState *st, const QcDedupCell *cell, int64_t age, int64_t now, bool exact)
+/* A cell at one moment. */
+typedef struct Case
 {
+	const QcDedupCell *cell;
+	int64_t		age;
+	int64_t		now;
+	bool		exact;			/* otherwise one that is not stable is UNSETTLED, which saves a
+								 * search */
+	bool		lingers;		/* set by lookup_judge */
+} Case;
+
+/* Judge a cell by the shorter of the queue's window and this one. */
+static QcDedupVerdict
+lookup_judge(QcState *st, Case *c, int64_t window)
+{
+	const QcDedupCell *cell = c->cell;
 	QcPartition *partition = qc_resident_by_id(st, cell->partition);
 	const QcQueue *queue = partition != NULL ? QC_AT(st, QcQueue, partition->queue) : qc_partition_queue(st, cell->partition);
 	QcDedupVerdict verdict = QC_DEDUP_TAKEN;
@@ -112,15 +116,18 @@ lookup_judge(QcState *st, const QcDedupCell *cell, int64_t age, int64_t now, boo
 	if (queue == NULL || queue->state == QC_QUEUE_DEAD)
 		return QC_DEDUP_VOID;
 	if (partition != NULL && cell->kind != QC_DEDUP_FORGOTTEN && cell->position >= partition->stable)
-		verdict = exact ? lookup_judge_pending(st, partition, cell) : QC_DEDUP_UNSETTLED;
+		verdict = c->exact ? lookup_judge_pending(st, partition, cell) : QC_DEDUP_UNSETTLED;
 	if (verdict != QC_DEDUP_TAKEN)
 		return verdict;
-	if (age >= qc_options_dedup_window(&queue->options) || lookup_is_forgotten(st, queue, cell, now))
+	if (qc_options_dedup_window(&queue->options) < window)
+		window = qc_options_dedup_window(&queue->options);
+	if (window == 0)
 		return QC_DEDUP_VOID;
-	if (qc_options_until_done(&queue->options))
-		return cell->kind == QC_DEDUP_FORGOTTEN ? QC_DEDUP_VOID : lookup_judge_until_done(st, queue, partition, cell);
+	c->lingers = qc_options_until_done(&queue->options) || c->age >= window || lookup_is_forgotten(st, queue, cell, c->now);
 	if (cell->kind == QC_DEDUP_FORGOTTEN)
-		return QC_DEDUP_FREED;
+		return c->lingers ? QC_DEDUP_VOID : QC_DEDUP_FREED;
+	if (c->lingers)
+		return lookup_judge_lingering(st, queue, partition, cell);
 	if (partition == NULL)
 		return qc_sleeper_is_intact(st, cell->partition) ? QC_DEDUP_TAKEN : QC_DEDUP_ASLEEP;
 	if (partition->side == QC_SIDE_DELAY ? qc_side_find(st, partition, cell->position) == NULL :
@@ -132,7 +139,9 @@ lookup_judge(QcState *st, const QcDedupCell *cell, int64_t age, int64_t now, boo
 bool
 qc_dedup_is_void(QcState *st, const QcDedupCell *cell, uint64_t number, int64_t now)
 {
-	return lookup_judge(st, cell, lookup_age(st, cell, number, now), now, false) == QC_DEDUP_VOID;
+	Case		c = {.cell = cell, .age = lookup_age(st, cell, number, now), .now = now};
+
+	return lookup_judge(st, &c, INT64_MAX) == QC_DEDUP_VOID;
 }
 
 /* Judge a cell of the key. Unless it is void, it replaces the answer. */
@@ -140,15 +149,20 @@ static QcDedupVerdict
 lookup_consider(const Lookup *lookup, const QcDedupCell *cell, uint64_t number, uint64_t seq)
 {
 	QcState    *st = lookup->files->st;
-	int64_t		age = lookup_age(st, cell, number, lookup->now);
-	QcDedupVerdict verdict = lookup_judge(st, cell, age, lookup->now, true);
+	Case		c = {.cell = cell, .age = lookup_age(st, cell, number, lookup->now), .now = lookup->now, .exact = true};
+	QcDedupVerdict verdict = lookup_judge(st, &c, INT64_MAX);
+	QcDedupVerdict own = verdict;
+	bool		counts;
 
-	/* The caller's transaction may have shortened the window. */
-	bool		counts = verdict == QC_DEDUP_UNSETTLED || (verdict == QC_DEDUP_TAKEN && age < lookup->window);
-
-	if (verdict != QC_DEDUP_VOID)
-		*lookup->twin = (QcDedupTwin) {counts ? verdict : QC_DEDUP_VOID, *cell, seq};
-	return verdict;
+	/* The caller's transaction may have shortened the window. For others, the cell still counts. */
+	if (verdict == QC_DEDUP_TAKEN && c.age >= lookup->window)
+		own = lookup_judge(st, &c, lookup->window);
+	counts = own == QC_DEDUP_TAKEN || own == QC_DEDUP_UNSETTLED;
+	if (verdict == QC_DEDUP_VOID)
+		lookup->twin->met_void = true;
+	else
+		*lookup->twin = (QcDedupTwin) {counts ? own : QC_DEDUP_VOID, *cell, seq, c.lingers, lookup->twin->met_void};
+	return own == QC_DEDUP_ASLEEP ? own : verdict;
 }
 
 /* Search the ring. Void cells of the key are unlinked, or pushing and cancelling one id would grow its chain. */
@@ -249,6 +263,7 @@ qc_dedup_find(QcDedupFiles *files, QcDedupKey key, uint64_t since, int64_t now, 
 	if (st->dedups.nruns > 0 && st->dedups.tail > since)
 		__builtin_prefetch(qc_dedup_filter(st, qc_dedup_spread(qc_dedup_prefix(key), st->dedups.filter_blocks)));
 	twin->verdict = QC_DEDUP_VOID;
+	twin->met_void = false;
 	while (status == QC_OK || status == QC_RETRY)
 	{
 		uint64_t	head = st->dedups.head;

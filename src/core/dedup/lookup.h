@@ -7,8 +7,9 @@
  * Retention and purges do not, because their ranges are gone and not undone (core/state/range.h).
  * The cell of a delayed message counts while the message waits. Its copy gets a new cell.
  *
- * With dedup_until = done, a cell counts at any age, but only while its message is unfinished. Once
- * it is found void it may be dropped, so a seek that revives the message need not revive the id.
+ * Beyond the window a cell is *lingering*: it counts only while its message is unfinished. With
+ * dedup_until = done, all cells are. Once a cell is found void it may be dropped, so a seek that
+ * revives the message need not revive the id.
  */
 #ifndef QC_DEDUP_LOOKUP_H
 #define QC_DEDUP_LOOKUP_H
@@ -32,6 +33,8 @@ typedef struct QcDedupTwin
 	QcDedupVerdict verdict;		/* VOID, TAKEN or UNSETTLED */
 	QcDedupCell cell;			/* unless VOID */
 	uint64_t	seq;			/* its entry is no later; 0 if that is from before the start */
+	bool		lingers;		/* unless VOID: it counts only while its message is unfinished */
+	bool		met_void;		/* the lookup has passed a cell of the key that does not count */
 } QcDedupTwin;
 
 /*

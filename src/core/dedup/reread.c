@@ -25,6 +25,8 @@ typedef struct Reread
 	bool		(*go_on) (void);
 	uint64_t	from;
 	uint64_t	end;
+	int64_t		since;			/* only records that were made in [since, before) */
+	int64_t		before;
 	int64_t		now;
 	QcDedupCells *cells;
 	uint64_t	partition;		/* of the last record */
@@ -84,6 +86,12 @@ reread_find_target(Reread *reread, uint64_t id, uint64_t position)
 	return target;
 }
 
+static bool
+reread_wants(const Reread *reread, int64_t created_at)
+{
+	return created_at >= reread->since && qc_clock_told(reread->files->st, created_at, reread->now) < reread->before;
+}
+
 /* Take the wanted cells from the content of a .qhsh. */
 static QcStatus
 reread_hashes(Reread *reread, const uint8_t *bytes, size_t len, QcError *err)
@@ -94,7 +102,7 @@ reread_hashes(Reread *reread, const uint8_t *bytes, size_t len, QcError *err)
 
 	for (size_t at = 0; qc_hashes_next(bytes, len, &at, &record);)
 	{
-		for (uint32_t i = 0; i < record.count; i++)
+		for (uint32_t i = 0; i < record.count && reread_wants(reread, record.created_at); i++)
 		{
 			const uint8_t *hash;
 			const uint8_t *id;
@@ -134,6 +142,7 @@ reread_records(Reread *reread, uint64_t log, uint64_t file, uint64_t limit, QcEr
 	const uint8_t *bytes;
 	size_t		len;
 	QcScan		scan;
+	QcStatus	taken = QC_END;
 	QcStatus	status = qc_scan_begin(&scan, reread->logs, log, file, QC_FILE_HEADER_SIZE, err);
 
 	if (status != QC_OK)
@@ -149,12 +158,40 @@ reread_records(Reread *reread, uint64_t log, uint64_t file, uint64_t limit, QcEr
 	qc_scan_end(&scan);
 
 	/* Reclaim may have removed the next file, to which the scan has moved on. */
-	if (status == QC_OK || status == QC_END || status == QC_MISSING)
-		status = qc_hashes_seal(&build, file, 0, &bytes, &len, err);
-	if (status == QC_OK)
-		status = reread_hashes(reread, bytes, len, err);
+	if (status == QC_END || status == QC_MISSING)
+		status = QC_OK;
+	if (status == QC_OK || status == QC_DAMAGED)
+		taken = qc_hashes_seal(&build, file, 0, &bytes, &len, err);
+	if (taken == QC_OK)
+		taken = reread_hashes(reread, bytes, len, err);
 	qc_hashes_free(&build);
+	return status == QC_OK ? taken : status;
+}
+
+/* Take the wanted cells of a file, from its .qhsh if it is closed and has one. */
+static QcStatus
+reread_file(Reread *reread, const Stretch *stretch, uint64_t file, QcError *err)
+{
+	bool		closed = file < stretch->file;
+	uint8_t    *bytes = NULL;
+	size_t		len;
+	QcStatus	status;
+
+	if (closed && qc_hashes_read(reread->logs, stretch->log, file, &bytes, &len, err) == QC_OK)
+		status = reread_hashes(reread, bytes, len, err);
+	else
+		status = reread_records(reread, stretch->log, file, closed ? UINT64_MAX : stretch->tail, err);
+	free(bytes);
 	return status;
+}
+
+QcStatus
+qc_dedup_reread_file(QcDedupFiles *files, QcFiles *logs, const QcLog *log, uint64_t file, int64_t since, int64_t before,
+					 int64_t now, QcDedupCells *cells, QcError *err)
+{
+	Reread		reread = {.files = files, .logs = logs, .end = QC_PREFIX_END, .since = since, .before = before, .now = now, .cells = cells};
+
+	return reread_file(&reread, &(Stretch) {log->id, since, log->file, log->tail}, file, err);
 }
 
 /* A file or a log that vanishes meanwhile had no id that counts, or reclaim would have kept it. */
@@ -173,23 +210,16 @@ reread_log(Reread *reread, const Stretch *stretch, QcError *err)
 	for (uint32_t i = qc_dedup_first_file(reread->files->st, logs, stretch->log, ids, n, stretch->since, reread->now);
 		 i < n && (status == QC_OK || status == QC_MISSING); i++)
 	{
-		bool		closed = ids[i] < stretch->file;
-		uint8_t    *bytes = NULL;
-		size_t		len;
-
 		if (reread->go_on != NULL && !reread->go_on())
 			status = qc_error_set(err, QC_INTERRUPTED, "reading the logs was interrupted");
-		else if (closed && qc_hashes_read(logs, stretch->log, ids[i], &bytes, &len, err) == QC_OK)
-			status = reread_hashes(reread, bytes, len, err);
 		else
-			status = reread_records(reread, stretch->log, ids[i], closed ? UINT64_MAX : stretch->tail, err);
-		free(bytes);
+			status = reread_file(reread, stretch, ids[i], err);
 	}
 	free(ids);
 	return status == QC_MISSING ? QC_OK : status;
 }
 
-/* Find the next queue after *id that may have ids within its window. Returns false if there is none. */
+/* Find the next queue after *id that may have ids which count. Returns false if there is none. */
 static bool
 reread_next_queue(const Reread *reread, uint64_t *id, Stretch *stretch, uint64_t *seq)
 {
@@ -204,7 +234,9 @@ reread_next_queue(const Reread *reread, uint64_t *id, Stretch *stretch, uint64_t
 		qc_dedup_lock(reread->files, true);
 		queue = qc_queue_after(st, *id);
 		log = queue != NULL && queue->state != QC_QUEUE_DEAD ? qc_log_by_id(st, queue->log_id) : NULL;
-		if (log != NULL && qc_clock_told(st, queue->last_dedup, reread->now) >= qc_dedup_since(queue, reread->now))
+		if (log != NULL && qc_dedup_may_linger(st, queue))
+			*stretch = (Stretch) {log->id, 0, log->file, log->tail};
+		else if (log != NULL && qc_clock_told(st, queue->last_dedup, reread->now) >= qc_dedup_since(queue, reread->now))
 			*stretch = (Stretch) {log->id, qc_clock_earliest(st, qc_dedup_since(queue, reread->now)), log->file, log->tail};
 		*id = queue != NULL ? queue->id : *id;
 		*seq = st->seq;
@@ -227,7 +259,7 @@ QcStatus
 qc_dedup_reread(QcDedupFiles *files, QcFiles *logs, QcWriteLogs write_logs, bool (*go_on) (void),
 				uint64_t from, uint64_t end, int64_t now, QcDedupCells *cells, QcError *err)
 {
-	Reread		reread = {.files = files, .logs = logs, .go_on = go_on, .from = from, .end = end, .now = now, .cells = cells};
+	Reread		reread = {.files = files, .logs = logs, .go_on = go_on, .from = from, .end = end, .before = INT64_MAX, .now = now, .cells = cells};
 	Stretch    *stretches = NULL;
 	uint32_t	n = 0;
 	uint32_t	cap = 0;

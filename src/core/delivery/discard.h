@@ -16,22 +16,6 @@
 #include "core/state/state.h"
 
 /*
- * May the message be cancelled now? It must wait in a delay side queue, or be visible in an
- * ordinary partition, where no consumer may hold it and some group must still want it. In a queue
- * without groups every visible message counts as wanted.
- *
- * `pushed_at` decides for a group that starts at a time and has not searched the partition yet. It is
- * the message's time by the present clock (core/state/clock.h), or INT64_MAX if that is unknown.
- */
-extern bool qc_discard_may_cancel(QcState *st, uint64_t partition_id, uint64_t position, int64_t pushed_at);
-
-/*
- * Return QC_FULL if cancelling it would take the queue beyond its share of memory. Only a ready message
- * can: the others free more than their gap takes.
- */
-extern QcStatus qc_discard_check_share(QcState *st, const QcPartition *partition, uint64_t position, QcError *err);
-
-/*
  * Apply a cancel effect, which needs one range object. Returns QC_DAMAGED if the partition has no
  * such position.
  */

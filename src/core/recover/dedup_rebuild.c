@@ -7,6 +7,9 @@
  * the first file. The ids of a closed file come from its .qhsh. If that is unusable, and in the
  * active file, the messages are read.
  *
+ * Older ids count while their messages are unfinished (core/dedup/lookup.h). They are read first, and
+ * only from logs in which a queue has had a dedup id and has unfinished messages.
+ *
  * A queue that is out of service gets all ids that can be read, because a repair reads none.
  */
 #include "core/recover/dedup_rebuild.h"
@@ -44,8 +47,8 @@ qc_dedup_rebuild_room(QcDedupFiles *dedups, uint32_t n, int64_t now, QcError *er
 }
 
 /*
- * Enter the dedup id of the message at position p for the partition `target`, unless it is older
- * than the queue's window or its push was undone. The ring has room.
+ * Enter the dedup id of the message at position p for the partition `target`, unless its push was
+ * undone, or it has left the window and the message is finished. The ring has room.
  */
 static void
 rebuild_enter_id(QcState *st, QcPartition *partition, uint64_t p, uint64_t target, const uint8_t *hash,
@@ -56,7 +59,7 @@ rebuild_enter_id(QcState *st, QcPartition *partition, uint64_t p, uint64_t targe
 		.partition = partition->id, .position = p & QC_DEDUP_POSITIONS};
 
 	qc_assert(st->dedups.followed || (queue->dedup_rebuilt && p < partition->stable));
-	if (qc_clock_aged(st, cell.pushed_at, now) < qc_dedup_since(queue, now))
+	if (qc_clock_aged(st, cell.pushed_at, now) < qc_dedup_since(queue, now) && qc_dedup_is_void(st, &cell, UINT64_MAX, now))
 		return;
 
 	/* An undone push counts here too: it must remain known as undone throughout the window. */
@@ -313,6 +316,61 @@ rebuild_log(QcDedupFiles *dedups, QcReadCache *cache, const QcLog *log, int64_t 
 	return status == QC_OK || rebuild_serves_anyone(dedups->st, log) ? status : QC_OK;
 }
 
+/* Enter the cells of a file's lingering ids. Damage is left to the pop that meets it, since the window has no id there. */
+static QcStatus
+rebuild_lingering_file(QcDedupFiles *dedups, QcFiles *files, QcLog *log, uint64_t file, int64_t covered, int64_t now, QcError *err)
+{
+	QcDedupCells cells = {0};
+	QcStatus	status = QC_OK;
+	QcError		ignored;
+
+	(void) qc_dedup_reread_file(dedups, files, log, file, covered, log->dedup_before, now, &cells, &ignored);
+	for (uint32_t i = 0; i < cells.count && (status = qc_dedup_rebuild_room(dedups, 1, now, err)) == QC_OK; i++)
+		qc_dedup_enter(dedups->st, &cells.at[i], 0);
+	if (cells.count > 0 && log->last_dedup == 0)
+		log->last_dedup = log->dedup_before;
+	free(cells.at);
+	return status;
+}
+
+/* Enter the lingering ids of one log that the runs do not cover. */
+static QcStatus
+rebuild_lingering(QcDedupFiles *dedups, QcFiles *files, QcLog *log, int64_t covered, int64_t now, QcError *err)
+{
+	QcStatus	status = QC_OK;
+	QcError		ignored;
+	uint64_t   *ids;
+	uint32_t	n;
+
+	if (qc_dir_files(files->io, files->layout, log->id, &ids, &n, &ignored) != QC_OK)
+		return QC_OK;
+	for (uint32_t i = qc_dedup_first_file(dedups->st, files, log->id, ids, n, covered, now);
+		 i < n && ids[i] <= log->file && status == QC_OK; i++)
+	{
+		int64_t		begun;
+
+		if (qc_read_begun_at(files, log->id, ids[i], &begun) && qc_clock_told(dedups->st, begun, now) >= log->dedup_before)
+			break;
+		status = rebuild_lingering_file(dedups, files, log, ids[i], covered, now, err);
+	}
+	free(ids);
+	return status;
+}
+
+/* Note in its log up to when a queue's ids may linger, and return that time, or 0. `since` begins its window. */
+static int64_t
+rebuild_note_lingering(const QcState *st, const QcQueue *queue, QcLog *log, int64_t since, int64_t now)
+{
+	int64_t		last = qc_clock_told(st, queue->last_dedup, now);
+
+	if (!qc_dedup_may_linger(st, queue))
+		return 0;
+	last = last < since ? last : since - 1;
+	if (last >= log->dedup_before)
+		log->dedup_before = last + 1;
+	return last;
+}
+
 /*
  * Choose the queues whose ids must be read, and set the time from which the ids of each log count.
  * last_dedup may be later than the last id, so it is found again as far as the runs do not cover it.
@@ -327,6 +385,7 @@ rebuild_find_windows(QcState *st, int64_t covered, int64_t now)
 	for (QcLog *log = QC_AT(st, QcLog, st->logs); log != NULL; log = QC_AT(st, QcLog, log->next))
 	{
 		log->dedup_since = now;
+		log->dedup_before = 0;
 		log->dedup_rebuilt = false;
 	}
 	for (QcQueue *queue = QC_AT(st, QcQueue, st->queues.head); queue != NULL;
@@ -334,17 +393,23 @@ rebuild_find_windows(QcState *st, int64_t covered, int64_t now)
 	{
 		QcLog	   *log = qc_log_by_id(st, queue->log_id);
 		int64_t		since = qc_dedup_since(queue, now);
+		int64_t		lingering;
 
 		queue->dedup_rebuilt = false;
-		if (log == NULL || queue->state == QC_QUEUE_DEAD || qc_clock_told(st, queue->last_dedup, now) < since)
+		if (log == NULL || queue->state == QC_QUEUE_DEAD)
+			continue;
+		lingering = rebuild_note_lingering(st, queue, log, since, now);
+		if (qc_clock_told(st, queue->last_dedup, now) < since)
 			continue;
 		complete = complete && !queue->damaged;
 		queue->dedup_rebuilt = queue->last_dedup >= covered;
-		log->dedup_rebuilt |= queue->dedup_rebuilt;
+		log->dedup_rebuilt = log->dedup_rebuilt || queue->dedup_rebuilt;
 		since = qc_clock_earliest(st, since);
 		if (since < log->dedup_since)
 			log->dedup_since = since;
 		qc_dedup_note(st, queue, queue->dedup_rebuilt && !queue->damaged ? covered : queue->last_dedup);
+		if (queue->last_dedup < lingering)
+			queue->last_dedup = lingering;
 		qc_dirty_queue(st, queue);
 	}
 	return complete;
@@ -363,7 +428,9 @@ qc_dedup_rebuild(QcDedupFiles *dedups, QcReadCache *cache, int64_t now, uint32_t
 	for (QcLog *log = QC_AT(st, QcLog, st->logs); log != NULL && status == QC_OK;
 		 log = QC_AT(st, QcLog, log->next))
 	{
-		if (log->dedup_rebuilt && log->dedup_since < now)
+		if (log->dedup_before > covered)
+			status = rebuild_lingering(dedups, cache->files, log, covered, now, err);
+		if (status == QC_OK && log->dedup_rebuilt && log->dedup_since < now)
 			status = rebuild_log(dedups, cache, log, log->dedup_since > covered ? log->dedup_since : covered, now, damaged, err);
 	}
 	st->dedups.incomplete = !complete || *damaged > 0;

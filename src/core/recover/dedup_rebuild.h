@@ -11,9 +11,8 @@
 #include "core/read/read.h"
 
 /*
- * Enter the dedup ids that were pushed within the window of their queue before now (microseconds
- * since the Unix epoch). `dedups` takes no lock. Queues with a record that cannot be read go out of
- * service; *damaged counts them.
+ * Enter the dedup ids that count now (microseconds since the Unix epoch). `dedups` takes no lock. Queues
+ * with a record within their window that cannot be read go out of service; *damaged counts them.
  */
 extern QcStatus qc_dedup_rebuild(QcDedupFiles *dedups, QcReadCache *cache, int64_t now, uint32_t *damaged,
 								 QcError *err);

@@ -6,8 +6,8 @@
  * files (core/dedup/runs.h). A cell names the place of its message and is never updated. Whether
  * it counts is decided at each lookup (core/dedup/lookup.h).
  *
- * A transaction claims its keys from PRE_COMMIT until they have cells. One that has too many, or
- * finds no memory, claims their whole queue instead. So no push is refused for lack of memory.
+ * A transaction claims its keys until they have cells (pg/xact/dedup.c). One that has too many, or
+ * finds no memory, claims their whole queue at PRE_COMMIT instead. So no push is refused for lack of memory.
  *
  * The caller holds the state lock, exclusively for changes.
  */
@@ -25,6 +25,22 @@ typedef struct QcDedupSlot
 	uint64_t	seq;			/* of its entry; 0 if that is from before the start */
 	uint64_t	older;			/* number of the next cell in its bucket */
 } QcDedupSlot;
+
+/* How long a claim may last, which tells how to wait for it. */
+typedef enum QcDedupTerm
+{
+	QC_DEDUP_FOR_COMMIT,		/* its process is committing, and waits for no open transaction */
+	QC_DEDUP_FOR_TRANSACTION,	/* until a virtual transaction id ends */
+	QC_DEDUP_FOR_SUBTRANSACTION /* until an xid ends */
+} QcDedupTerm;
+
+/* The owner of a claim. */
+typedef struct QcDedupClaimant
+{
+	uint32_t	pid:30;
+	uint32_t	term:2;			/* QcDedupTerm */
+	uint32_t	transaction;	/* the xid, or the local part of the virtual one */
+} QcDedupClaimant;
 
 /* The bytes of qlog.dedup_memory that the allocator has for claims, and all other bytes. */
 extern uint64_t qc_dedup_claim_bytes(uint64_t dedup_bytes);
@@ -55,8 +71,11 @@ qc_dedup_spread(uint64_t prefix, uint32_t n)
 	return (uint32_t) (prefix * n >> 32);
 }
 
-/* Return the earliest push time at which a dedup id of the queue still counts. */
+/* Return the earliest push time that is within the queue's window. */
 extern int64_t qc_dedup_since(const QcQueue *queue, int64_t now);
+
+/* May an unfinished message of the queue hold a dedup id from before that time? */
+extern bool qc_dedup_may_linger(const QcState *st, const QcQueue *queue);
 
 /*
  * Return the time at which a message's window begins. That is its push, even if its entry or a
@@ -83,12 +102,17 @@ extern void qc_dedup_enter(QcState *st, const QcDedupCell *cell, uint64_t seq);
 extern QcDedupSlot *qc_dedup_slot(QcState *st, uint64_t number);
 extern uint64_t *qc_dedup_bucket(QcState *st, QcDedupKey key);
 
-/* Has a process other than `owner` claimed the key, or its queue? */
-extern bool qc_dedup_is_claimed(QcState *st, uint64_t queue, QcDedupKey key, uint32_t owner);
+/* Has a process other than `pid` claimed the key, or its queue? If so, *other is set. */
+extern bool qc_dedup_is_claimed(QcState *st, uint64_t queue, QcDedupKey key, uint32_t pid, QcDedupClaimant *other);
 
-/* Claim a key. Returns false if there is no memory. Giving back a key that is not claimed is harmless. */
-extern bool qc_dedup_claim(QcState *st, QcDedupKey key, uint32_t owner);
-extern void qc_dedup_unclaim(QcState *st, QcDedupKey key, uint32_t owner);
+/* Claim a key. Returns false if there is no memory. */
+extern bool qc_dedup_claim(QcState *st, QcDedupKey key, QcDedupClaimant owner);
+
+/* Give back a process's newest claim on a key, if it has any. */
+extern void qc_dedup_unclaim(QcState *st, QcDedupKey key, uint32_t pid);
+
+/* Is at least half of the memory for claims free? */
+extern bool qc_dedup_claims_abound(const QcState *st);
 
 /* Claim a whole queue, which no other process has claimed. Give back all such claims of a process. */
 extern void qc_dedup_claim_queue(QcState *st, uint64_t queue, uint32_t owner);

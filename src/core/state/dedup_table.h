@@ -24,8 +24,8 @@ typedef struct QcDedupKey
 typedef enum QcDedupKind
 {
 	QC_DEDUP_PUSHED,
-	QC_DEDUP_MOVED,				/* a copy, which counts before its entry is settled */
-	QC_DEDUP_FORGOTTEN			/* no older cell of the key counts */
+	QC_DEDUP_MOVED,				/* a copy, whose commit has no claim */
+	QC_DEDUP_FORGOTTEN			/* no older cell of the key counts; none is made any more */
 } QcDedupKind;
 
 /* One message with a dedup id. */

@@ -48,12 +48,13 @@ typedef struct QcLog
 	uint64_t	dirty_first;	/* write lock: files written and not synced, 0 = none */
 	uint64_t	dirty_last;
 	QcRef		dirty_next;		/* write lock: list of such logs */
-	uint64_t	looked_at;		/* its end at the checkpointer's last visit */
-	int64_t		dedup_since;	/* of the last start: since when dedup ids in it counted */
-	bool		dedup_rebuilt;	/* ... and whether it read some of them */
 	uint32_t	reclaimed;		/* grows when reclaim deletes or rewrites one of its files */
+	uint64_t	looked_at;		/* its end at the checkpointer's last visit */
+	int64_t		dedup_since;	/* of the last start: where the longest dedup window began */
+	int64_t		dedup_before;	/* ... and before when ids may have lingered; 0 = none */
 	int64_t		last_dedup;		/* newest push with a dedup id that is known of; 0 = none */
-	uint32_t	nqueues;		/* queues whose messages go here; q0: 0 */
+	uint32_t	dedup_rebuilt:1;	/* the last start read ids from dedup_since on */
+	uint32_t	nqueues:31;		/* queues whose messages go here; q0: 0 */
 	uint32_t	grown;			/* consecutive visits that found it grown */
 	uint64_t	dropped_seq;	/* its last queue went away at this seq: removable once the mark is
 								 * there */

@@ -315,14 +315,6 @@ qc_share_refuse(QcState *st, const QcDemand *demand, QcError *err)
 						(unsigned long long) qc_share_needed(st, demand) / 1024, holders);
 }
 
-QcStatus
-qc_share_check_gap(QcState *st, const QcPartition *partition, QcError *err)
-{
-	QcDemand	demand = {.queue = QC_AT(st, QcQueue, partition->queue), .kind = QC_HOLDS_GAPS, .bytes = QC_BYTES_PENDING};
-
-	return qc_share_admits(st, &demand) ? QC_OK : qc_share_refuse(st, &demand, err);
-}
-
 void
 qc_share_use(QcState *st, const QcQueue *queue, QcShareUse *use)
 {

@@ -74,9 +74,6 @@ extern bool qc_share_would_admit(QcState *st, const QcDemand *demand, int64_t mo
 /* Say why it may not, and which queue holds most. Returns QC_FULL. */
 extern QcStatus qc_share_refuse(QcState *st, const QcDemand *demand, QcError *err);
 
-/* Both of these, for one more range without messages in the partition. */
-extern QcStatus qc_share_check_gap(QcState *st, const QcPartition *partition, QcError *err);
-
 /* The remaining functions only need the shared lock. */
 
 /* Could any queue take these bytes, whatever it holds? It may be asked without the lock, for an answer that may be out of date. */

@@ -75,10 +75,12 @@
 #define QLOG_MY_BACKEND		((uint32) MyProcNumber + 1)
 #define QLOG_VXID(backend, lxid) ((VirtualTransactionId) {(ProcNumber) (backend) - 1, (lxid)})
 #define QLOG_BACKEND_PROC(backend) ProcNumberGetProc((ProcNumber) (backend) - 1)
+#define QLOG_PROC_BACKEND(proc) ((uint32) GetNumberFromPGProc(proc) + 1)
 #else
 #define QLOG_MY_BACKEND		((uint32) MyBackendId)
 #define QLOG_VXID(backend, lxid) ((VirtualTransactionId) {(BackendId) (backend), (lxid)})
 #define QLOG_BACKEND_PROC(backend) BackendIdGetProc((int) (backend))
+#define QLOG_PROC_BACKEND(proc) ((uint32) (proc)->backendId)
 #endif
 
 /* The QLOG_MY_BACKEND of the session that has exported a snapshot, given the first number in the snapshot's name. */

@@ -293,7 +293,7 @@ import_keep_number(const QlogQueue *queue, QlogName name, QlogHistory *history)
  * because a later message of the export may rightly have the same one.
  */
 static void
-import_target(QlogName name, const QlogMessageRow *row, const QlogHistory *history, QlogTarget *target)
+import_target(QlogName name, const QlogMessageRow *row, QlogTarget *target)
 {
 	int64		now = qlog_now();
 	int64		due = import_time(row, QLOG_FIELD_DELIVER_AT, "deliver_at", now);
@@ -310,8 +310,6 @@ import_target(QlogName name, const QlogMessageRow *row, const QlogHistory *histo
 	target->due = Max(due, 1);
 	target->side = due > now || import_field_is(row, QLOG_FIELD_STATE, "delayed") ? qlog_delay_side(&queue, name) : 0;
 	target->expires_at = row->nulls[QLOG_FIELD_EXPIRES_AT] ? 0 : Max(expires_at, 1);
-	if (qc_id_time(history->id) < now - target->dedup_us)
-		target->dedup_us = 0;
 }
 
 /*
@@ -328,7 +326,7 @@ import_stage(QlogName name, QlogMessageRow *row, const QlogPayload *payload, Qlo
 	/* A job that does not know its wait would sleep on, and no event would wake it. */
 	if (lacks_steps)
 		row->nulls[QLOG_FIELD_STATE] = row->nulls[QLOG_FIELD_DELIVER_AT] = true;
-	import_target(name, row, history, &target);
+	import_target(name, row, &target);
 	for (int i = 0; i < Max(list_length(groups), 1); i++)
 	{
 		history->group = groups == NIL ? NULL : strVal(list_nth(groups, i));

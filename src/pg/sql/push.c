@@ -54,13 +54,11 @@ qlog_push_choose_id(QlogHistory *history, Datum id)
 		qlog_arg_invalid("message_id", "It must be a UUID of version 7, or NULL for a new id.");
 }
 
-/* Prepare the push of a message that brings its id. As in an import, a dedup id whose window is over is not claimed. */
+/* Prepare the push of a message that brings its id. */
 static void
-push_admit_id(const QlogQueue *queue, QlogName name, const QlogHistory *history, QlogTarget *target)
+push_admit_id(const QlogQueue *queue, QlogName name, const QlogHistory *history)
 {
 	qlog_acl_check(queue, QLOG_MANAGE, name);
-	if (qc_id_time(history->id) < qlog_now() - target->dedup_us)
-		target->dedup_us = 0;
 
 	/*
 	 * A queue that is not numbered yet may become so, since a dump's definitions can follow its
@@ -94,7 +92,7 @@ push_one(const NullableDatum *args, Oid payload_type, Datum on_duplicate, const 
 	qlog_delay_target(&queue, name, &args[QLOG_PUSH_TIMES], &target);
 	payload.history = history;
 	if (history != NULL)
-		push_admit_id(&queue, name, history, &target);
+		push_admit_id(&queue, name, history);
 
 	/*
 	 * If the time of an earlier row has come during the load, a row that is not due before it must

@@ -19,7 +19,6 @@ typedef struct Held
 {
 	dlist_node	node;
 	SubTransactionId subxact;
-	uint32		nops;			/* of a push: the staged operations, of which it is the last */
 	uint64		queue;
 	uint64		lease;			/* 0 for an event */
 	Size		len;
@@ -103,21 +102,6 @@ qlog_trace_before_event(XactEvent event)
 		qlog_trace_roll_back(InvalidSubTransactionId);
 }
 
-/* At PRE_COMMIT, discard the pushes that lost the race for a dedup id. This may read a file, and raise. */
-static void
-capture_on_pre_commit(void)
-{
-	dlist_mutable_iter iter;
-
-	dlist_foreach_modify(iter, &held)
-	{
-		Held	   *item = dlist_container(Held, node, iter.cur);
-
-		if (item->nops > 0 && qlog_stage_op(item->nops - 1)->dropped)
-			capture_forget(item);
-	}
-}
-
 /* At COMMIT, publish the remaining events. */
 static void
 capture_on_commit(void)
@@ -135,9 +119,7 @@ capture_on_commit(void)
 void
 qlog_trace_after_event(XactEvent event)
 {
-	if (event == XACT_EVENT_PRE_COMMIT)
-		capture_on_pre_commit();
-	else if (event == XACT_EVENT_COMMIT)
+	if (event == XACT_EVENT_COMMIT)
 		capture_on_commit();
 }
 
@@ -180,10 +162,7 @@ capture_record(QcTraceEvent *event)
 	if (!capture_waits_for_commit(event->kind))
 		qlog_trace_buffer_append(bytes, len);
 	else if ((item = capture_hold(len)) != NULL)
-	{
 		memcpy(item->bytes, bytes, len);
-		item->nops = event->kind == QC_TRACE_PUSHED ? qlog_stage.nops : 0;
-	}
 }
 
 void

@@ -15,7 +15,6 @@ teardown
 session locker
 setup			{ BEGIN; }
 step lock		{ SELECT payload FROM qlog_messages WHERE queue = 'stopped' AND payload::text = '1' FOR UPDATE; }
-step cancel		{ SELECT queue_cancel(queue, message_id) FROM qlog_messages WHERE queue = 'stopped' AND payload::text = '1'; }
 teardown		{ COMMIT; }
 
 session consumer
@@ -23,4 +22,3 @@ step pop		{ SELECT payload FROM queue_pop('stopped', 9); }
 step unorder	{ SELECT count(*) FROM queue_set('stopped', 'partition_concurrency', '8'); }
 
 permutation lock pop unorder pop
-permutation lock pop cancel pop

@@ -1,4 +1,4 @@
-# A push that replaces acts at COMMIT, on the twin as it is by then. So does the test whether an id is free.
+# A push that replaces acts at COMMIT, on the twin as it is by then.
 
 setup { CREATE EXTENSION IF NOT EXISTS qlog; SELECT queue_create('iso_unique', jsonb_build_object('dedup_until', 'done')); }
 teardown { SELECT queue_drop('iso_unique'); }
@@ -24,10 +24,9 @@ permutation a_begin a_replace b_push b_replace a_commit b_rows
 # The twin is taken after the call, so the new message follows it.
 permutation b_push a_begin a_replace b_pop a_commit b_rows b_ack
 
-# A plain push is dropped if a twin has come since the call, unless that is finished or expired by now.
-permutation a_begin a_push b_push a_commit b_rows
-permutation a_begin a_push b_push b_pop b_ack a_commit b_rows
-permutation a_begin a_push b_expired a_commit b_rows
+# A plain push is a duplicate of a twin that came first, unless that is expired.
+permutation b_push a_begin a_push a_commit b_rows
+permutation b_expired a_begin a_push a_commit b_rows
 
 # A push that replaces waits for the delete of its twin.
 permutation b_push a_begin a_delete b_replace a_commit b_rows

@@ -78,9 +78,9 @@ is(sql_as('pusher', "select queue_cancel('q', '$given')"), 't', 'without a dedup
 my $unnamed = $node->sql(q{select format('%s7000800000000000002a', lpad(to_hex((extract(epoch from now()) * 1000)::bigint - 60000), 12, '0'))::uuid});
 $node->sql(qq{select queue_import('q', json_populate_record(null::qlog_export_row,
 	'{"message_id": "$unnamed", "payload": 1, "dedup_id": "old"}'), null)});
-is(state_as('pusher', "select queue_cancel('q', '$unnamed')"), '42501', 'a message of an unknown role is protected within the dedup window');
-$node->sql(q{select queue_set('q', 'dedup_window', '1 s')});
-is(sql_as('pusher', "select queue_cancel('q', '$unnamed')"), 't', 'but not after it');
+is(state_as('pusher', "select queue_cancel('q', '$unnamed')"), '42501', 'a message of an unknown role is protected');
+$node->sql(q{select queue_set('q', 'dedup_window', '0')});
+is(sql_as('pusher', "select queue_cancel('q', '$unnamed')"), 't', 'unless deduplication is off');
 
 is(sql_as($_, 'select count(*), count(reason), count(payload) from qlog_dead_letters'), '1|0|0', "$_ sees a dead letter, but not its reason")
   foreach qw(pusher manager monitor);

@@ -40,7 +40,6 @@ foreach my $case (
 
 # These ends belong to no transaction, and nobody has synced them when the push commits.
 my %ends = (
-	'a cancel' => sub { return $node->stop_at('after-fill', "select queue_cancel('$_[0]', '$_[1]')") },
 	'a dead letter of the timer' => sub {
 		$node->sql("select from queue_pop('$_[0]', lease => '1 ms')");
 		$node->poll_sql("select dead from qlog_stat_queues where queue = '$_[0]'", '1');
@@ -53,24 +52,22 @@ my %ends = (
 		return;
 	});
 
-foreach my $case ([ 'a cancel', 'window' ], [ 'a cancel', 'done' ], [ 'a dead letter of the timer', 'done' ], [ 'a last nack', 'done' ])
+foreach my $case (map { ([ $_, 'done' ], [ $_, 'window' ]) } sort keys %ends)
 {
 	my ($end, $until) = @$case;
 	my $queue = 'q' . ++$number;
 
-	$node->sql(qq{select queue_create('$queue', '{"dedup_until": "$until", "replication": "none", "retry_limit": 0}')});
-	my $id = $node->sql("select queue_push('$queue', '1', dedup_id => 'k')");
-
+	$node->sql(qq{select queue_create('$queue', '{"dedup_until": "$until", "dedup_window": "1 us", "replication": "none", "retry_limit": 0}')});
+	$node->sql("select queue_push('$queue', '1', dedup_id => 'k')");
 	$node->await_guard('replicated');
 	my $seq = $node->sql('select durable_seq from qlog_stat_log');
-	my $stopped = $ends{$end}->($queue, $id);
 
+	$ends{$end}->($queue);
 	$node->sql("begin; insert into t values (1); select queue_push('$queue', '2', dedup_id => 'k'); commit");
 
 	# A nack writes its entry, so only a power failure could take it.
 	cmp_ok($node->sql('select durable_seq from qlog_stat_log'), '>', $seq, "the push syncs the log after $end, dedup_until $until");
 	$node->kill9_everything;
-	eval { $stopped->finish } if $stopped;
 	$node->start;
 	is($node->sql("select string_agg(payload::text, ' ') from qlog_messages where queue = '$queue' and state <> 'dead'"), '2',
 		'... and only the new message waits');

@@ -140,9 +140,12 @@ foreach my $until (qw(window done))
 
 $node->sql("select queue_push('raced', '1', dedup_id => 'x')");
 save_and_purge('raced');
-my $twin = "psql -X -d \"" . $node->connstr('postgres') . q{" -c "select queue_push('raced', '2', dedup_id => 'x', on_duplicate => 'replace')"};
-is(error_of('begin; ' . restore_sql('raced', "'restored'") . ";\n\\! $twin\ncommit"), '23505', 'a twin that comes before the COMMIT fails it');
-is($node->sql('select count(*) from restored, raced where message_id = (m).message_id'), 0, 'so the ledger has no message that was dropped');
+my $restorer = $node->background_psql('postgres');
+$restorer->query_safe('begin; ' . restore_sql('raced', "'restored'"));
+is($node->sqlstate("set lock_timeout = 1; select queue_push('raced', '2', dedup_id => 'x', on_duplicate => 'replace')"), '55P03', 'a twin waits for the restore');
+$restorer->query_safe('commit');
+$restorer->quit;
+is($node->sql("select payload from restored join qlog_messages using (message_id) where qlog_messages.queue = 'raced'"), 1, 'so the ledger names a message that was stored');
 $node->stop;
 
 done_testing();

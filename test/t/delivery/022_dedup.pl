@@ -132,7 +132,7 @@ my $small = QlogNode->started('small', conf => ["qlog.dedup_memory = '64kB'"]);
 $small->sql(q{select queue_create('longer', '{"dedup_window": "10 ms"}')});
 $small->poll_sql("select pg_sleep(0.1) is not null and (select count(*) from queue_push_batch('longer', (select array_agg(i::text) from generate_series(1, 700) i), dedup_ids => (select array_agg('$_.' || i) from generate_series(1, 700) i))) = 700")
   foreach 1 .. 3;
-$small->sql("select pg_sleep(0.1)");
+$small->sql("select pg_sleep(0.1), queue_purge('longer')");
 $small->sql("begin; select queue_set('longer', 'dedup_window', '1 h'); select queue_set('longer', 'dedup_window', '2 h'); commit");
 is($small->sql("select options from qlog_queues where queue = 'longer'"), '{"retry_limit": 12, "dedup_window": "7200 s"}', 'nothing else is shown');
 my $new = $small->sql("select queue_push('longer', '1', dedup_id => 'new')");
@@ -147,28 +147,28 @@ foreach my $how ('before', 'after')
 
 # Nor within the transaction that lengthens it, whose own ids get the new window.
 $small->sql(qq{select queue_create('$_', '{"dedup_window": "10 ms"}')}) foreach 'own', 'meanwhile';
-$small->sql("select queue_push('own', '1', dedup_id => 'x'); select pg_sleep(0.02)");
+$small->sql("select queue_push('own', '1', dedup_id => 'x'); select queue_purge('own'), pg_sleep(0.02)");
 $small->sql("begin; select queue_set('own', 'dedup_window', '1 h'); select queue_push('own', '2', dedup_id => 'x'); select pg_sleep(0.02); commit");
 $small->sql("select queue_push('own', '3', dedup_id => 'x')");
-is($small->sql("select string_agg(payload::text, ',') from queue_peek('own')"), '1,2', 'a push beside the longer window is stored, once');
+is($small->sql("select string_agg(payload::text, ',') from queue_peek('own')"), '2', 'a push beside the longer window is stored, once');
 
 # Nor what left it between the call and the COMMIT.
 my $lengthens = $small->background_psql('postgres');
 $lengthens->query_safe("begin; select queue_set('meanwhile', 'dedup_window', '1 h')");
-$small->sql("select queue_push('meanwhile', '1', dedup_id => 'x'); select pg_sleep(0.02)");
+$small->sql("select queue_push('meanwhile', '1', dedup_id => 'x'); select from queue_pop('meanwhile', auto_ack => true), pg_sleep(0.02)");
 $lengthens->query_safe('commit');
 $lengthens->quit;
 $small->sql("select queue_push('meanwhile', '$_', dedup_id => 'x')") foreach 2, 3;
-is($small->sql("select string_agg(payload::text, ',') from queue_peek('meanwhile')"), '1,2', 'the old window holds until the COMMIT');
+is($small->sql("select string_agg(payload::text, ',') from queue_peek('meanwhile') where payload::text <> '1'"), '2', 'the old window holds until the COMMIT');
 
-# Neither had what was pushed while the window was off.
+# Neither had the finished messages that were pushed while the window was off.
 $small->sql(q{select queue_create('off', '{"dedup_window": "0"}')});
 $small->sql("select queue_push('off', '1', dedup_id => 'a') from generate_series(1, 3)");
-$small->sql("select queue_reset('off', 'dedup_window')");
+$small->sql("select queue_purge('off'); select queue_reset('off', 'dedup_window')");
 $small->kill9_everything;
 $small->start;
-is($small->sql("select queue_push('off', '1', dedup_id => 'a') in (select message_id from queue_peek('off'))"), 'f', 'a new message');
-is($small->sql("select count(*) || ' ' || count(distinct dedup_id) from queue_peek('off')"), '4 1', 'beside those of before');
+$small->sql("select queue_push('off', '1', dedup_id => 'a')");
+is($small->sql("select count(*) || ' ' || count(distinct dedup_id) from queue_peek('off')"), '1 1', 'a new message');
 
 # The copies that a redrive makes change no answer after a start, in their own queue or in another.
 $small->sql(q{select queue_create('again'); select count(queue_push('again', '1', dedup_id => i::text)) from generate_series(1, 700) i});
@@ -177,6 +177,6 @@ $small->sql("select queue_reject(min(lease_id)) from queue_pop('again', 700); se
 $small->kill9_everything;
 $small->start;
 is($small->sql("select from queue_push('again', '1', dedup_id => '7'); select ready from qlog_stat_queues where queue in ('again', 'off') order by queue"),
-	"0\n704", 'after two redrives and a crash the ids are known');
+	"0\n701", 'after two redrives and a crash the ids are known');
 $small->stop;
 done_testing();

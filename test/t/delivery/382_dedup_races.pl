@@ -70,9 +70,9 @@ foreach my $how (sort keys %ends)
 	# The COMMIT of a purge waits for transactions with dedup ids.
 	next if $how eq 'a purge';
 	$queue = create($until);
-	$wire->query("begin; select queue_push('$queue', '2', dedup_id => 'job')");
+	$wire->query("begin; select queue_push('$queue', '2', dedup_id => 'job', on_duplicate => 'replace')");
 	beside_end($queue, $end, 'commit');
-	is(waiting($queue), 2, 'so is one whose COMMIT comes after it');
+	is(waiting($queue), 2, 'so is a replacement whose COMMIT comes after it');
 }
 
 # A replacement that its transaction deletes takes the twin along, which COMMIT must read.

@@ -36,19 +36,19 @@ sub states_after
 my $all = 'dead delayed leased ready retrying';
 my $ids = 'array(select message_id from qlog.qlog_messages where queue = :q)';
 
-# Each way, the states that it leaves, and whether it acts at once.
+# Each way, and the states that it leaves.
 foreach my $way (
-	[ 'delete from qlog.qlog_messages where queue = :q', '', 0 ],
-	[ "select qlog.queue_delete(:q, $ids)", '', 0 ],
-	[ 'select qlog.queue_purge(:q)', 'dead delayed leased', 0 ],
-	[ 'select qlog.queue_purge_dead(:q)', 'delayed leased ready retrying', 0 ],
-	[ "select qlog.queue_cancel(:q, id) from unnest($ids) as id", 'dead leased', 1 ],
-	[ 'select qlog.queue_cancel_delayed(:q)', 'dead leased ready retrying', 1 ])
+	[ 'delete from qlog.qlog_messages where queue = :q', '' ],
+	[ "select qlog.queue_delete(:q, $ids)", '' ],
+	[ 'select qlog.queue_purge(:q)', 'dead delayed leased' ],
+	[ 'select qlog.queue_purge_dead(:q)', 'delayed leased ready retrying' ],
+	[ "select qlog.queue_cancel(:q, id) from unnest($ids) as id", 'dead leased' ],
+	[ 'select qlog.queue_cancel_delayed(:q)', 'dead leased ready retrying' ])
 {
-	my ($statement, $remaining, $at_once) = @{$way};
+	my ($statement, $remaining) = @{$way};
 
 	is(states_after($statement, 'commit'), $remaining, $statement);
-	is(states_after($statement, 'rollback'), $at_once ? $remaining : $all, 'and after a rollback');
+	is(states_after($statement, 'rollback'), $all, 'and after a rollback');
 }
 
 my $purge = 'select qlog.queue_purge_dead(:q, message_ids => %s from qlog.qlog_messages where false))';

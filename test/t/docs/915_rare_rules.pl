@@ -149,8 +149,8 @@ subtest 'queue_restore' => sub {
 	$db->value(q{create table saved of qlog_export_row; insert into saved select * from queue_export('restored')});
 	$db->value(q{select queue_create('target')});
 	$db->value(q{begin; select queue_restore('target', saved, null) from saved});
-	$other->value(q{select queue_push('target', '2', dedup_id => 'k')});
-	is($db->query('commit')->{error}, '23505', 'fails at COMMIT if another push has taken the dedup id');
+	is($other->query(q{set local lock_timeout = 1; select queue_push('target', '2', dedup_id => 'k')})->{error}, '55P03', 'lets no other push take the dedup id');
+	is($db->query('commit')->{error}, undef, 'and commits');
 };
 
 subtest 'a revoked privilege' => sub {

@@ -10,7 +10,7 @@ use Test::More;
 
 # The ring holds 1,638 ids.
 my $node = QlogNode->started('main', init => { allows_streaming => 1 },
-	conf => [ "qlog.dedup_memory = '1MB'", "qlog.segment_size = '1MB'", "qlog.checkpoint_timeout = '100ms'" ]);
+	conf => [ "qlog.dedup_memory = '1MB'", "qlog.segment_size = '1MB'", "qlog.checkpoint_timeout = '100ms'", 'wal_keep_size = 256MB' ]);
 my $standby = QlogLine::standby('standby', $node);
 my $dir = $node->qlog_dir . '/dedup';
 
@@ -119,7 +119,8 @@ foreach my $copy ($standby, $restored)
 	$copy->stop;
 }
 
-# A shorter window and a drop give the disk back.
+# A shorter window and a drop give the disk back, once the messages are finished.
+$node->sql("select queue_purge('flood'), queue_purge('later'), queue_purge('dead'), queue_cancel_delayed('later')");
 $node->sql("select queue_drop('q'); select queue_set(q, 'dedup_window', '1 ms') from unnest(array['flood', 'later', 'purged', 'dead']) q");
 is($node->sql("begin; select known('purged'); rollback"), 0, 'a shorter window counts at once');
 $node->wait_until(sub { !largest_run() }, 'the files to go');

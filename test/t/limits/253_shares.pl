@@ -90,7 +90,7 @@ is($x->sql(q{select count(*) from queue_pop('first', 50, auto_ack => true)}), 50
 like(error_of($x, 'postgres', q{set role app;
 	create temp table ids as select n, queue_push('first', '1') id from generate_series(1, 4000) n;
 	select count(queue_cancel('first', id)) from ids where n % 2 = 0}),
-	qr/queue "first" has reached its share/, 'gaps count too');
+	qr/the queue has reached its share/, 'gaps count too');
 calm_works('gaps');
 $x->sql(q{select queue_drop('first'), queue_drop('second')});
 $x->poll_sql("select objects = 0 from qlog_stat_memory where kind = 'side_item'");

@@ -26,13 +26,13 @@ is(story($first), 'pushed delivered', 'a shutdown stores the buffer');
 $node->sql("select queue_ack($lease)");
 is(story($first), 'pushed delivered acked', 'an answer finds its delivery across a restart');
 
-# The loser of a race for a dedup id has pushed nothing.
+# A push that is rolled back leaves its dedup id to the next.
 my $session = $node->background_psql('postgres');
 my $loser = $session->query_safe("begin; select queue_push('q', '1', dedup_id => 'x')");
-my $winner = $node->sql("select queue_push('q', '1', dedup_id => 'x')");
-$session->query_safe('commit');
+$session->query_safe('rollback');
 $session->quit;
-is(story($winner) . '/' . story($loser), 'pushed/', 'a push that is dropped at COMMIT leaves no event');
+my $winner = $node->sql("select queue_push('q', '1', dedup_id => 'x')");
+is(story($winner) . '/' . story($loser), 'pushed/', 'a push that is rolled back leaves no event');
 
 $node->sql('create database other');
 is($node->safe_psql('other', 'create extension qlog; select count(*) from queue_traces()'), 0, 'another database sees nothing');

@@ -62,11 +62,11 @@ $node->sql("select queue_pop('all')");
 fill('all', 7);
 $node->sql("select queue_set('all', 'retention', '1 ms')");
 $node->poll_sql("select depth = 0 from qlog_stat_queues where queue = 'all'");
-is(counts_of('all'), '8|2|6|3|4|7', 'each cause has its count');
+is(counts_of('all'), '8|8|0|3|4|7', 'each cause has its count');
 $node->sql("select queue_set('all', 'replication', 'wal')");
-is(counts_of('all'), '8|2|6|3|4|7', 'a switch of replication keeps them');
+is(counts_of('all'), '8|8|0|3|4|7', 'a switch of replication keeps them');
 is($node->sql(q{select string_agg(substring(metric, 'by_(.*)_total') || value, ' ' order by metric) from qlog_metrics
-	where metric ~ 'removed_by' and labels->>'queue' = 'all'}), 'cancel6 delete2 purge8 replacement3 retention7 ttl4', 'they are metrics too');
+	where metric ~ 'removed_by' and labels->>'queue' = 'all'}), 'cancel0 delete8 purge8 replacement3 retention7 ttl4', 'they are metrics too');
 
 foreach my $answer ('ack', 'nack')
 {
@@ -82,7 +82,7 @@ $node->sql("select queue_create('groups'), queue_subscribe('groups', 'g')");
 fill('groups', 9);
 $node->sql("select queue_release(lease_id, delay => '1 day') from queue_pop('groups'); select queue_cancel_delayed('groups')");
 $node->sql("delete from qlog_messages where queue = 'groups' and consumer_group = '' and position = 1; select queue_purge('groups')");
-is(counts_of('groups'), '9|1|1|0|0|0', 'a removal for one group counts, and a purge counts the group that loses most');
+is(counts_of('groups'), '9|2|0|0|0|0', 'a removal for one group counts, and a purge counts the group that loses most');
 
 # Retention has its turn between two slices of this purge. A replay must still find the freed messages.
 my $offset = -s $node->logfile;
@@ -97,7 +97,7 @@ ok($node->log_contains(qr/purged queue "many" .*: 3000 unfinished messages/, $of
 # A replay meets the purge before the decision on this push.
 $node->sql("select queue_create('joint')");
 $node->sql("begin; insert into t values (1); select queue_push('joint', '1'), queue_push('joint', '2'); commit; select queue_purge('joint')");
-my $expected = 'ack 0 0 0 0 0 0, all 8 2 6 3 4 7, groups 9 1 1 0 0 0, joint 2 0 0 0 0 0, many 3000 0 0 0 0 0, nack 0 0 0 1 0 0';
+my $expected = 'ack 0 0 0 0 0 0, all 8 8 0 3 4 7, groups 9 2 0 0 0 0, joint 2 0 0 0 0 0, many 3000 0 0 0 0 0, nack 0 0 0 1 0 0';
 is($node->sql($counts), $expected, 'the counts of all queues');
 QlogLine::same($standby, $node, 'the standby has caught up');
 is($standby->sql($counts), $expected, 'and has the same counts');

@@ -45,13 +45,12 @@ $x->thaw;
 QlogLine::same($y, $x, 'the standby charges the same messages');
 
 $y->stop;
-my $id = $x->sql("select queue_push('o', '0', delay => '1 h', dedup_id => 'later')");
 $x->sql("select queue_push('o', '1', dedup_id => 'twin'), queue_push('again', '1'); select queue_nack(lease_id) from queue_pop('again')");
 $x->append_conf('postgresql.conf', "synchronous_standby_names = 'y'");
 $x->restart;
 $x->sql('checkpoint; select count(*) from qlog_queues');
 is($x->sqlstate("set statement_timeout = '300ms'; select $_->[1]"), '57014', "$_->[0] does not succeed without the standby")
   foreach [ 'a duplicate of a push from before the start', "queue_push('o', '1', dedup_id => 'twin')" ],
-  [ 'a cancellation', "queue_cancel('o', '$id')" ], [ 'a redelivery', "queue_pop('again')" ];
+  [ 'a redelivery', "queue_pop('again')" ];
 
 done_testing();

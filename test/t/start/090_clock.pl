@@ -94,8 +94,9 @@ foreach my $wrong ('ahead', 'behind')
 	$node->poll_sql(q{select count(*) = 0 from queue_peek('brief')});
 	pass("$wrong: retention goes on");
 	usleep(3_100_000);
-	is($node->sql(q{select count(*) from (select queue_push('once', '"again"', null, 'id')) p, queue_peek('once')}), 1, "$wrong: pushed again");
-	is($node->sql(q{select count(*) from queue_peek('once')}), 2, "$wrong: a dedup id is forgotten after its window");
+	is($node->sql(q{select payload from queue_pop('once', auto_ack => true)}), '"wrong"', "$wrong: the first message is finished");
+	$node->sql(q{select queue_push('once', '"again"', null, 'id')});
+	is($node->sql(q{select ready from qlog_stat_queues where queue = 'once'}), 1, "$wrong: a dedup id is forgotten after its window");
 
 	# With the checkpoint, and with a retry that was reckoned from the wrong clock.
 	$node->sql(q{select queue_push('brief', '"last"')});
