@@ -53,6 +53,14 @@ const assertOnlyOneMeetsTheLock = (queue, config) =>
     }),
   );
 
+/** Begins a transaction that pushes a dedup id, and returns the id of its message. */
+async function openPush(holder, queue, dedupId) {
+  await holder.query('BEGIN');
+  return push(holder, queue, 'first', { dedupId });
+}
+
+const payloadsOf = async (queue) => (await popped(queue)).map(([, payload]) => payload);
+
 runTests({
   'pushes share statements, and each gets its own id in order': (queue) =>
     withRelay(queue, (relay) =>
@@ -105,6 +113,44 @@ runTests({
         await holder.query('SELECT pg_sleep(0.2); COMMIT');
         const id = await pushes[1];
         assert.deepEqual(await popped(locked), [[id, 2]]);
+      }),
+    ),
+
+  'only the push that waits for a dedup id fails': (queue) =>
+    withClient((holder) =>
+      withProducer({}, { lockTimeout: '300 ms' }, async (producer) => {
+        await openPush(holder, queue, 2);
+        const pushes = range(4).map((n) => producer.push(queue, n, { dedupId: n }));
+        const endings = await Promise.allSettled(pushes);
+        await holder.query('COMMIT');
+        assert.equal(endings[1].reason.code, '55P03');
+        assert.deepEqual(await payloadsOf(queue), [1, 3, 4, 'first']);
+      }),
+    ),
+
+  'a push that waits for a dedup id holds up no other, and gets the id of the winner': (queue) =>
+    withClient((holder) =>
+      withProducer({}, { lockTimeout: null }, async (producer) => {
+        const winner = await openPush(holder, queue, 'x');
+        const loser = producer.push(queue, 'second', { dedupId: 'x' });
+        await producer.push(queue, 'other', { dedupId: 'y' });
+        await producer.push(queue, 'plain');
+        await holder.query('COMMIT');
+        assert.equal(await loser, winner);
+        assert.deepEqual(await payloadsOf(queue), ['other', 'plain', 'first']);
+      }),
+    ),
+
+  'pushes that wait for one dedup id keep their order': (queue) =>
+    withClient((holder) =>
+      withProducer({}, { lockTimeout: null }, async (producer) => {
+        await openPush(holder, queue, 'x');
+        const options = { dedupId: 'x', onDuplicate: 'replace' };
+        const waiting = range(2).map((n) => producer.push(queue, n, options));
+        await producer.push(queue, 'other');
+        await holder.query('ROLLBACK');
+        await Promise.all(waiting);
+        assert.deepEqual(await payloadsOf(queue), ['other', 2]);
       }),
     ),
 

@@ -13,7 +13,7 @@ from queue import SimpleQueue
 import psycopg
 import pytest
 from producing import Relay, Tasks, Threads, ending
-from qlog_pg import AsyncProducer, OutcomeUnknown, Producer, ProducerFull, Queue
+from qlog_pg import AsyncProducer, OutcomeUnknown, Producer, ProducerFull, Queue, push
 from qlog_pg.rules.sharing import lock_wait_ms
 from support import PATIENCE, SCHEMA, sql, until
 
@@ -66,6 +66,12 @@ class TestBoth:
             endings = producer.at_once([(locked if n == 4 else queue, n, {}) for n in range(8)])
         assert isinstance(endings[4], psycopg.errors.LockNotAvailable)
         assert payloads(queue) == [0, 1, 2, 3, 5, 6, 7]
+
+    def test_only_the_push_that_waits_for_a_dedup_id_fails(self, flavor, queue):
+        with open_push(queue, 4), closing(flavor(lock_timeout="300 ms")) as producer:
+            endings = producer.at_once([(queue, n, {"dedup_id": n}) for n in range(8)])
+        assert isinstance(endings[4], psycopg.errors.LockNotAvailable)
+        assert payloads(queue) == [0, 1, 2, 3, 5, 6, 7, "first"]
 
     def test_a_full_producer_refuses_pushes_until_it_has_room_again(self, flavor, queue):
         with closing(flavor(max_bytes=10000)) as producer:
@@ -143,6 +149,50 @@ def test_pushes_that_have_stood_behind_a_lock_do_not_wait_for_it_again():
     assert lock_wait_ms(2000, count=8, age_ms=5) == 50
     assert lock_wait_ms(2000, count=1, age_ms=2001) == 1
     assert lock_wait_ms(0, count=1, age_ms=2001) == 0
+
+
+@contextmanager
+def open_push(queue, dedup_id):
+    """An open transaction has pushed a dedup id. It commits unless the caller rolls it back."""
+    with psycopg.connect(prepare_threshold=None) as holder:
+        yield holder, push(holder, queue, "first", dedup_id=dedup_id)
+
+
+def test_a_push_that_waits_for_a_dedup_id_holds_up_no_other_thread(queue):
+    with Producer(lock_timeout=None) as producer, ThreadPoolExecutor() as threads:
+        with open_push(queue, "x") as (_, first):
+            loser = threads.submit(producer.push, queue, "second", dedup_id="x")
+            until(lambda: producer._sender()._aside)
+            producer.push(queue, "other", dedup_id="y")
+            producer.push(queue, "plain")
+            assert not loser.done()
+        assert loser.result(PATIENCE) == first
+    assert payloads(queue) == ["other", "plain", "first"]
+
+
+def test_tasks_that_wait_for_one_dedup_id_keep_their_order_and_close_waits_for_them(queue):
+    async def main():
+        async with AsyncProducer(lock_timeout=None) as producer:
+            with open_push(queue, "x") as (holder, _):
+                waiting = asyncio.gather(
+                    *(producer.push(queue, n, dedup_id="x", on_duplicate="replace") for n in (1, 2))
+                )
+                await asyncio.create_task(producer.push(queue, "other"))
+                assert not waiting.done()
+                holder.rollback()
+        assert payloads(queue) == ["other", 2]
+        await waiting
+
+    asyncio.run(main())
+
+
+def test_a_push_with_a_dedup_id_keeps_its_place_while_it_waits_for_another_lock():
+    with Producer(lock_timeout=None) as producer, ThreadPoolExecutor() as threads:
+        with locked_queue() as locked:
+            threads.submit(producer.push, locked, 1, dedup_id="x")
+            until(lambda: sql("SELECT 1 FROM pg_locks WHERE waitstart < now() - interval '0.2 s'"))
+            threads.submit(producer.push, locked, 2)
+    assert payloads(locked) == [1, 2]
 
 
 def test_close_waits_for_the_threads_that_have_pushed(queue):

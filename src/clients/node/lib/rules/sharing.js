@@ -50,6 +50,36 @@ function lockWaitMs(limitMs, count, ageMs) {
 }
 
 /**
+ * What a push has that decides about its waits.
+ * @typedef {object} Waiter
+ * @property {number} calledAt
+ * @property {string | undefined} dedupKey What its duplicates have in common, if it has a dedup id.
+ * @property {boolean} hasMetTwin A statement with it has waited for a dedup id.
+ * @property {boolean} hasMetLock Alone, it has waited for another lock.
+ */
+
+/**
+ * Must the statement give up soon, because it may wait for a dedup id (aside.js)?
+ * @param {Waiter[]} group
+ */
+function givesWay(group) {
+  if (group.length === 1 && group[0].hasMetLock) return false;
+  return group.some(({ dedupKey }) => dedupKey !== undefined);
+}
+
+/**
+ * Like lockWaitMs(), with regard to the dedup ids of a group.
+ * @param {number} limitMs
+ * @param {Waiter[]} group
+ * @param {number} nowMs
+ */
+function statementWaitMs(limitMs, group, nowMs) {
+  const ms = lockWaitMs(limitMs, group.length, nowMs - group[0].calledAt);
+  if (!givesWay(group)) return ms;
+  return group[0].hasMetTwin ? 1 : Math.min(GROUP_LOCK_MS, ms || Infinity);
+}
+
+/**
  * Removes the first pushes from those that wait, and returns them. Bytes and JSON need different
  * forms of queue_push, so a group has only one kind.
  * @template {{ isBinary: boolean, size: number }} Push
@@ -85,9 +115,11 @@ function halves(group) {
 module.exports = {
   OutcomeUnknown,
   ProducerFull,
+  givesWay,
   halves,
   isRefusal,
   isRefusalOfAll,
   lockWaitMs,
+  statementWaitMs,
   takeGroup,
 };

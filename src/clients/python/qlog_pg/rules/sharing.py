@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import Any, Callable
+from typing import Any, Callable, Optional
 
 from .errors import sqlstate
 
@@ -19,7 +19,9 @@ _REFUSALS = ("22", "23", "42", "54", "55", "53100", "53200", "53400", "40001", "
 # These come before the commit too, but would meet each push on the connection.
 _REFUSALS_OF_ALL = ("0A", "25", "26", "3F", "57P03", "QL")
 
-QUEUE, PAYLOAD = 0, 1  # the first arguments of queue_push
+QUEUE, PAYLOAD, _PARTITION, _DEDUP_ID = range(4)  # the first arguments of queue_push
+
+DedupKey = Optional[tuple[str, str, str]]  # what duplicates have in common; None without a dedup id
 
 
 class Push:
@@ -34,6 +36,9 @@ class Push:
         "answer",
         "is_withdrawn",
         "is_sent",
+        "dedup_key",
+        "has_met_twin",
+        "has_met_lock",
     )
 
     answer: Callable[[Any], object]  # takes the id as text, or an error
@@ -49,6 +54,11 @@ class Push:
         self.called_at = now
         self.is_withdrawn = False  # Its caller has stopped waiting.
         self.is_sent = False  # It is in a statement that the server has not refused.
+        self.dedup_key: DedupKey = None
+        if values[_DEDUP_ID] is not None:
+            self.dedup_key = (values[QUEUE], values[_PARTITION] or "", values[_DEDUP_ID])
+        self.has_met_twin = False  # A statement with it has waited for a dedup id.
+        self.has_met_lock = False  # Alone, it has waited for another lock.
 
 
 def is_refusal(error: BaseException) -> bool:
@@ -73,6 +83,21 @@ def lock_wait_ms(limit_ms: int, count: int, age_ms: float) -> int:
 
     # A group soon gives way, because it is divided until the push that has to wait is alone.
     return min(_GROUP_LOCK_MS, limit_ms or _GROUP_LOCK_MS) if count > 1 else limit_ms
+
+
+def gives_way(group: list[Push]) -> bool:
+    """Must the statement give up soon, because it may wait for a dedup id (aside.py)?"""
+    if len(group) == 1 and group[0].has_met_lock:
+        return False
+    return any(push.dedup_key for push in group)
+
+
+def statement_wait_ms(limit_ms: int, group: list[Push], now: float) -> int:
+    """Like lock_wait_ms(), with regard to the dedup ids of a group."""
+    ms = lock_wait_ms(limit_ms, len(group), 1000 * (now - group[0].called_at))
+    if not gives_way(group):
+        return ms
+    return 1 if group[0].has_met_twin else min(_GROUP_LOCK_MS, ms or _GROUP_LOCK_MS)
 
 
 def take_group(waiting: deque[Push], most: int) -> list[Push]:
