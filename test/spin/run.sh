@@ -221,6 +221,11 @@ small replace 2 "variant 2 is caught: a pop takes a claimed twin"
 small replace 3 "variant 3 is caught: a replacer keeps the dedup id while it waits"
 small replace 4 "variant 4 is caught: a commit keeps the dedup id while it waits for a lock on its job"
 
+small dedup_wait 0 "correct model"
+small dedup_wait 1 "variant 1 is caught: a push that has become a duplicate commits"
+small dedup_wait 2 "variant 2 is caught: a rollback to a savepoint keeps the claim"
+small dedup_wait 3 "variant 3 is caught: a commit keeps its own claims while it waits"
+
 small twin_end 0 "correct model"
 small twin_end 1 "variant 1 is caught: an asynchronous joint push does not flush the end"
 small twin_end 2 "variant 2 is caught: nor does one beside a push that travels"

@@ -246,7 +246,7 @@ sub apply_finish
 
 	$finished++;
 	return $model->reschedule($n) unless $finish->{deletes};
-	$model->purge_letters($client->{name}, $n);
+	$model->purge_letters($client->{name}, $n) unless $finish->{keeps_letters};
 	$model->remove($n) if $finish->{removes};
 	@remembered = grep { $_->[3] ne $ids{ $finish->{queue} }{$n} } @remembered;
 	return;
@@ -461,28 +461,30 @@ sub do_outlive
 	return;
 }
 
-# Cancels a recent message in any state, even an uncommitted one. This acts at once, and frees the message's dedup id.
+# Cancels a message in any state, even an uncommitted one. That is a delete, unless the message is leased or dead.
 sub do_cancel
 {
 	my ($client, $queue) = @_;
-	my $n = pick(sometimes_locked($queue, grep { $ids{$queue}{$_} } $number - 60 .. $number)) // return;
+	my $model = $models{$queue};
+	my $n = choose_message($queue) // return;
+	my ($finishes, $pushes) = map { $client->{tx} ? $client->{$_} : [] } qw(finishes pushes);
+	my @keys = $model->holders($n) ? "message $n" : ();
 	my $sql = "select queue_cancel('$name{$queue}', '$ids{$queue}{$n}') -- $n";
 
-	return waits($client, 'cancel', $sql) if locked($client, $queue, "message $n");
+	return if has_answered($client, $n) || grep { $_->{n} == $n } @$finishes;
+	return if grep { defined $_->[3] } @$pushes;
+	return waits($client, 'cancel', $sql) if locked($client, $queue, @keys);
 	my $cancelled = value($client, $sql) eq 't';
-	my $why = $models{$queue}->cancel($n, $cancelled);
+	my $unheld = @keys && !$model->is_leased($n);
+	my $finish = { queue => $queue, n => $n, deletes => 1, removes => $unheld, keeps_letters => 1 };
 
-	give_up($why) if $why;
-	return unless $cancelled;
-	$cancels++;
-	foreach my $dedup (grep { $_->[3] eq $ids{$queue}{$n} } @remembered)
-	{
-		$number++;
-		$dedup->[3] = $ids{$queue}{$number} =
-		  $node->sql("select queue_push('$name{$queue}', '$number', '$dedup->[1]', '$dedup->[2]')");
-		give_up("the dedup id of the cancelled message $n is not free") if $dedup->[3] eq $ids{$queue}{$n};
-		$models{$queue}->commit_push($number, $dedup->[1]);
-	}
+	give_up("message $n was " . ($cancelled ? 'cancelled' : 'not cancelled')) if $cancelled xor($unheld || grep { $_->[1] == $n } @$pushes);
+	take_locks($client, $queue, 'queue', $unheld ? (@keys, $model->scopes_of(@keys), "deleted $n") : ());
+	$cancels += $cancelled;
+	push @$finishes, $finish if $cancelled;
+	return if $client->{tx};
+	apply_finish($client, $finish) if $cancelled;
+	free_locks($client, 0);
 	return;
 }
 
@@ -821,31 +823,31 @@ sub do_definition
 	return;
 }
 
-# Two transactions push the same dedup id: the first that commits has the message, and whoever comes later is answered with it.
+# Two transactions push the same dedup id. The second waits for the first, and has the message only if that rolls back.
 sub do_twins
 {
 	my ($client, $queue) = @_;
 	my ($other) = grep { $_ != $client && !$_->{tx} } @clients;
 	return if $client->{tx} || !$other || $queue eq 'strict';
 	my ($partition, $id) = (pick('', 'a', 'b'), 'id ' . ($number + 1));
+	my $push = sub { "select queue_push('$name{$queue}', '$_[0]', '$partition', '$id')" };
 	my $winner;
 
 	foreach my $twin ($client, $other)
 	{
-		run($twin, 'begin');
-		$twin->{twin} = [ ++$number, value($twin, "select queue_push('$name{$queue}', '$number', '$partition', '$id')") ];
-	}
-	foreach my $twin (rand() < 0.5 ? ($client, $other) : ($other, $client))
-	{
-		my $commits = rand() < 0.7;
+		my ($n, $commits) = (++$number, rand() < 0.7);
 
+		run($twin, 'begin');
+		my $answer = value($twin, $push->($n));
+
+		waits($other, 'twin', $push->(0)) if $twin == $client;
 		run($twin, $commits ? 'commit' : 'rollback');
+		give_up("the second push of $id answered $answer instead of $winner") if $winner && $answer ne $winner;
 		next if $winner || !$commits;
-		$winner = $twin->{twin};
-		$ids{$queue}{ $winner->[0] } = $winner->[1];
-		$models{$queue}->commit_push($winner->[0], $partition);
+		$winner = $ids{$queue}{$n} = $answer;
+		$models{$queue}->commit_push($n, $partition);
 	}
-	push @remembered, [ $queue, $partition, $id, $winner->[1] ] if $winner;
+	push @remembered, [ $queue, $partition, $id, $winner ] if $winner;
 	return;
 }
 

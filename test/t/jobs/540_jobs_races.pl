@@ -95,22 +95,31 @@ $flow = $db->value(opening(1));
 $one->value("$work; commit");
 flow_is($flow, 'finished 1 1 0', 'an ack counts although its snapshot lacks the member');
 
+# The second statement waits for the transaction of the first, which then commits. Returns its SQLSTATE.
+sub race
+{
+	my ($first, $second) = @_;
+
+	$one->value("begin; $first");
+	$two->send_query($second // $first);
+	$node->poll_sql('select exists (select from pg_locks where not granted)');
+	$one->value('commit');
+	return $two->result->{error};
+}
+
 $flow = $db->value(opening(1));
-$_->value("begin; select flow_push('$flow', 'parts', '2', dedup_id => 'raced', on_duplicate => 'ignore')") foreach $one, $two;
-$_->value('commit') foreach $one, $two;
+race("select flow_push('$flow', 'parts', '2', dedup_id => 'raced', on_duplicate => 'ignore')");
 $db->value($work) foreach 1, 2;
-flow_is($flow, 'finished 2 2 0', 'a member that is dropped at its COMMIT as a duplicate is no failure');
+flow_is($flow, 'finished 2 2 0', 'a member that loses the race for its dedup id is no failure');
 
 $flow = $db->value("select f, flow_push(f, 'parts', '1') from flow_open('sums', on_failure => 'stop') f");
-$_->value("begin; select flow_push('$flow', 'parts', '2', dedup_id => 'raced again', on_duplicate => 'ignore')") foreach $one, $two;
-$_->value('commit') foreach $one, $two;
-flow_is($flow, 'open 3 0 0', 'nor does it stop a flow while its twin waits');
+race("select flow_push('$flow', 'parts', '2', dedup_id => 'raced again', on_duplicate => 'ignore')");
+flow_is($flow, 'open 2 0 0', 'nor does it stop a flow while its twin waits');
 $db->value($work) foreach 1, 2;
 
 $node->sql("select queue_create('unique')");
-$one->value("begin; select flow_push(flow_open('unique'), 'unique', '1', dedup_id => 'taken')");
-$node->sql("select queue_push('unique', '2', dedup_id => 'taken')");
-is($one->query('commit')->{error}, '23505', 'by default, a flow that loses a dedup id to another job does not commit');
+is(race("select queue_push('unique', '2', dedup_id => 'taken')", "select flow_push(flow_open('unique'), 'unique', '1', dedup_id => 'taken')"),
+	'23505', 'by default, a flow that loses a dedup id to another job does not commit');
 my $borrower = $node->sql("select distinct f from flow_open('unique') f, flow_push_batch(f, 'unique', '{3,4}', dedup_ids => '{taken,own}', on_duplicate => 'ignore')");
 is($node->sql("select flow_cancel('$borrower'); select payload from qlog_messages where queue = 'unique'"), "t\n2", 'a cancel leaves the job of another producer');
 
