@@ -26,7 +26,7 @@ SELECT message_id = (:'ids'::uuid[])[5] AS same_id, partition, attempt, payload,
 -- Refusals change nothing.
 SELECT queue_purge_dead('letters', message_ids => '{NULL}');
 SELECT queue_redrive('letters', to_queue => 'no such queue');
-SELECT queue_pause('letters 2');
+SELECT queue_pause('letters 2', 'both');
 SELECT queue_redrive('letters', to_queue => 'letters 2');
 SELECT queue_resume('letters 2'), queue_set('letters 2', 'max_bytes', '10');
 \set VERBOSITY sqlstate

@@ -81,7 +81,7 @@ SELECT consumer_group, payload FROM unnest(ARRAY['', 'g']) AS consumer_group, qu
 SELECT queue_push('dead full', '"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"') IS NOT NULL AS pushed;
 SELECT queue_reject(lease_id) FROM queue_pop('dead full');
 SELECT queue_set('dead full', 'max_bytes', '10');
-SELECT queue_pause('dead full');
+SELECT queue_pause('dead full', 'both');
 SELECT queue_redrive('dead full');
 SELECT ready, blocked, dead FROM depth WHERE queue = 'dead full';
 

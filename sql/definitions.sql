@@ -5,7 +5,7 @@ CREATE ROLE regress_qlog_none;
 SELECT queue_create('define'), queue_create('define it''s', '{"lease": "90 s", "ordered": true, "max_bytes": "1 GB", "retry_limit": -1, "dedup_window": "1 day"}'),
 	queue_create('define \ "x" ⌘', '{"compression_level": 0}');
 SELECT queue_owner('define it''s', '"regress qlog ""owner"""'), queue_grant('define it''s', 'regress_qlog_reader', 'pop,manage'), queue_grant('define it''s', '-', 'push'),
-	queue_revoke('define it''s', '"regress qlog ""owner"""', 'push'), queue_pause('define it''s', 'pop'), queue_pause('define \ "x" ⌘');
+	queue_revoke('define it''s', '"regress qlog ""owner"""', 'push'), queue_pause('define it''s', 'pop'), queue_pause('define \ "x" ⌘', 'both');
 SELECT queue_push('define', '1') IS NOT NULL AS pushed;
 SELECT queue_subscribe('define', g) FROM unnest(ARRAY['z', 'it''s', 'a']) AS g;
 CREATE TABLE definitions AS SELECT n, statement FROM queue_definitions() WITH ORDINALITY AS d(statement, n) WHERE statement LIKE '%define%';

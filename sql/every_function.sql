@@ -49,7 +49,7 @@ CREATE TABLE calls AS SELECT * FROM (VALUES
 	('pop', 'handler_set', 'SELECT handler_set(''every'', ''md5(text)'', workers => 0)'),
 	('manage', 'queue_set', 'SELECT queue_set(''every'', ''lease'', ''1 min'')'),
 	('manage', 'queue_reset', 'SELECT queue_reset(''every'', ''lease'')'),
-	('manage', 'queue_pause', 'SELECT queue_pause(''every'')'),
+	('manage', 'queue_pause', 'SELECT queue_pause(''every'', ''both'')'),
 	('manage', 'queue_resume', 'SELECT queue_resume(''every'')'),
 	('manage', 'queue_subscribe', 'SELECT queue_subscribe(''every'', ''h'')'),
 	('manage', 'queue_unsubscribe', 'SELECT queue_unsubscribe(''every'', ''g'')'),

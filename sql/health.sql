@@ -39,7 +39,7 @@ SELECT queue_ack(lease_id) FROM queue_pop('ill');
 SELECT * FROM findings(behind => '0');
 
 -- Findings of the queue, the worst first. A role sees those of its own queues.
-SELECT queue_pause('ill'), queue_set('ill', 'max_bytes', '1');
+SELECT queue_pause('ill', 'both'), queue_set('ill', 'max_bytes', '1');
 SELECT * FROM findings();
 CREATE ROLE regress_health;
 SET ROLE regress_health;

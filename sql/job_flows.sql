@@ -116,7 +116,7 @@ SELECT state FROM flow_members(:'f');
 
 -- A follow-up that is refused comes later.
 SELECT flow_open('sums') AS f \gset
-SELECT queue_pause('sums');
+SELECT queue_pause('sums', 'both');
 :look
 SELECT queue_resume('sums');
 :look

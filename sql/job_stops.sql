@@ -75,7 +75,7 @@ EXECUTE work(1);
 
 -- A stopped flow takes no member while its follow-up is refused.
 SELECT f, flow_push(f, 'parts', '1') FROM flow_set(flow_open('sums'), now()) AS f \gset
-SELECT queue_pause('sums');
+SELECT queue_pause('sums', 'both');
 :look
 EXECUTE held;
 \set VERBOSITY sqlstate
@@ -105,7 +105,7 @@ EXECUTE held;
 DELETE FROM qlog_messages;
 SELECT count(flow_cancel(flow_id)) FROM job_flows WHERE state = 'open';
 SELECT f, flow_push(f, 'parts', '1') FROM flow_open('sums', on_failure => 'continue') AS f \gset
-SELECT queue_reject(lease_id), queue_pause('sums') FROM queue_pop('parts');
+SELECT queue_reject(lease_id), queue_pause('sums', 'both') FROM queue_pop('parts');
 :look
 EXECUTE held;
 SELECT queue_redrive('parts'), queue_resume('sums');

@@ -24,14 +24,15 @@ SELECT queue_reject(:lease_id);
 SELECT queue_resume('pause');
 SELECT paused IS NULL AS running FROM qlog_queues WHERE queue = 'pause';
 SELECT payload FROM queue_pop('pause', 10);
+SELECT queue_pause('pause', 'both');
 SELECT queue_pause('pause');
-SELECT queue_pause('pause', NULL), queue_pause('pause', 'BOTH');
+SELECT queue_pause('pause', 'BOTH');
 SELECT paused FROM qlog_queues WHERE queue = 'pause';
 SELECT queue_resume('pause', NULL);
 SELECT paused IS NULL AS running FROM qlog_queues WHERE queue = 'pause';
 SELECT outcome($$SELECT queue_pause('pause', 'peek')$$);
 SELECT outcome($$SELECT queue_resume('pause', '')$$);
-SELECT outcome($$SELECT queue_pause('no such queue')$$);
+SELECT outcome($$SELECT queue_pause('no such queue', 'both')$$);
 SELECT outcome($$SELECT queue_pause(NULL)$$);
 SELECT outcome($$SELECT queue_resume(NULL)$$);
 
@@ -54,7 +55,7 @@ COMMIT;
 -- What it has pushed before it pauses the queue enters it.
 BEGIN;
 SELECT queue_push('pause', '10') IS NOT NULL AS pushed;
-SELECT queue_pause('pause');
+SELECT queue_pause('pause', 'both');
 COMMIT;
 SELECT paused FROM qlog_queues WHERE queue = 'pause';
 SELECT queue_resume('pause');

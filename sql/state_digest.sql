@@ -12,7 +12,7 @@ SELECT is_new();
 SELECT queue_push('digest other', '1') IS NOT NULL AS pushed;
 SELECT is_new();
 BEGIN;
-SELECT queue_pause('digest'), is_new();
+SELECT queue_pause('digest', 'both'), is_new();
 COMMIT;
 SELECT is_new();
 SELECT queue_resume('digest');

@@ -33,7 +33,7 @@ $node->safe_psql('shop', q{
 	select count(queue_push('orders', '1')) from generate_series(1, 10);
 	select count(*) from queue_pop('orders', 3, auto_ack => true);
 	select queue_reject(lease_id) from queue_pop('orders');
-	select flow_open('an "odd" \ name'), queue_pause('an "odd" \ name');
+	select flow_open('an "odd" \ name'), queue_pause('an "odd" \ name', 'both');
 	call job_upkeep();
 	create function public.idle(jsonb) returns void language sql as '';
 	select handler_set('orders', 'public.idle', 'audit', workers => 0), schedule_set('orders', 'far', '1000 days');

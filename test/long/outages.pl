@@ -106,7 +106,7 @@ my %broken = (
 	paused => {
 		alert => 'QlogQueuePaused',
 		break => sub {
-			$app->value("select queue_pause($QUEUE)");
+			$app->value("select queue_pause($QUEUE, 'both')");
 			is(feed()->{error}, '55000', 'a pause fails the transactions that push');
 		},
 		mend => sub { $app->value("select queue_resume($QUEUE)") } },

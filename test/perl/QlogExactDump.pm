@@ -41,7 +41,7 @@ my @STATES = (
 	q{select queue_purge('purged')},
 	q{select queue_subscribe('late', 'old', 'oldest'), queue_subscribe('late', 'new'), queue_subscribe('late', 'timed', now()::text)},
 	q{select queue_push('late', '31')},
-	q{select queue_set('full', 'max_bytes', '10'), queue_pause('full'), queue_rename('local', 'renamed')});
+	q{select queue_set('full', 'max_bytes', '10'), queue_pause('full', 'both'), queue_rename('local', 'renamed')});
 
 # Runs a client program against a server, with a reference to its input as the optional last argument.
 # Returns a hash of its status, its output and its errors.

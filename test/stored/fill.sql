@@ -136,7 +136,7 @@ SELECT pg_temp.make('granted'), queue_push('granted', '"for the reader"');
 SELECT queue_owner('granted', 'keeper'), queue_grant('granted', 'writer', 'push, manage'), queue_grant('granted', 'reader', 'pop');
 SELECT queue_revoke('granted', 'writer', 'manage'), queue_grant('plain', '-', 'push');
 SELECT pg_temp.make('paused'), queue_push('paused', '"held"');
-SELECT queue_pause('paused');
+SELECT queue_pause('paused', 'both');
 SELECT pg_temp.make('old name'), queue_push('old name', '"renamed"');
 SELECT queue_rename('old name', 'Neuer "Näme"');
 SELECT pg_temp.make('again'), queue_push('again', '"of the dropped queue"');

@@ -99,7 +99,7 @@ SELECT pg_temp.ruled_flow('held by a member', 'hold', '2100-01-01+00');
 SELECT pg_temp.finish_parts('held by a member', 2);
 SELECT pg_temp.fail('held by a member');
 SELECT pg_temp.ruled_flow('held by a pause', 'hold', NULL, 'wholes, paused');
-SELECT pg_temp.finish_parts('held by a pause', 3), queue_pause('wholes, paused');
+SELECT pg_temp.finish_parts('held by a pause', 3), queue_pause('wholes, paused', 'both');
 SELECT pg_temp.ruled_flow('cancelled', 'continue', NULL);
 SELECT pg_temp.finish_parts('cancelled', 1);
 SELECT flow_cancel(id) FROM fixture.ruled_flow WHERE name = 'cancelled';

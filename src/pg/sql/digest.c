@@ -76,7 +76,7 @@ digest_steady(uint64 id, QlogName name)
 			(errcode(ERRCODE_OBJECT_IN_USE),
 			 errmsg("queue \"%.*s\" keeps changing", QLOG_NAME(name)),
 			 errdetail("It changed during each of %d attempts to compute its digest.", DIGEST_PASSES),
-			 errhint("Try again when it is quiet, or pause it with queue_pause().")));
+			 errhint("Try again when it is quiet, or pause both its sides with queue_pause().")));
 }
 
 /* Return (seq, digest, undecided) for the committed state of a queue. */

@@ -332,7 +332,7 @@ def test_a_task_does_not_wait_after_other_errors(shop: Shop) -> None:
         shop.send("note", "first", queue=name)
         shop.send("try_to_send", name)
     shop.send("try_to_send", other, direct_url("nobody"))
-    shop.sql("SELECT qlog.queue_set('QUEUE.full', 'max_bytes', '1'), qlog.queue_pause('QUEUE.paused')")
+    shop.sql("SELECT qlog.queue_set('QUEUE.full', 'max_bytes', '1'), qlog.queue_pause('QUEUE.paused', 'both')")
     shop.worker("solo", "--without-mingle")
     until(lambda: len(shop.runs()) == 3 or WAITS in shop.log())
     assert shop.runs() == [f"failed:{name}" for name in (full, other, paused)]

@@ -64,7 +64,7 @@ def test_the_caller_names_a_connection(shop: Shop, library: str) -> None:
 
 def test_the_error_of_a_transaction_is_not_retried(shop: Shop) -> None:
     shop.send("note", "first")
-    shop.sql("SELECT qlog.queue_pause('QUEUE')")
+    shop.sql("SELECT qlog.queue_pause('QUEUE', 'both')")
     with pytest.raises(psycopg.errors.ObjectNotInPrerequisiteState), psycopg.connect() as db, send_through(db):
         shop.send("note", "refused")
 

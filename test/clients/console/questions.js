@@ -273,7 +273,7 @@ run({
       for (const action of [rejection, correction, { kind: 'purge', queue }]) assert.match(JSON.stringify(await at.act(action, 9)), /lacks a privilege|is read-only/);
       await looking.close();
     }
-    await sql("SELECT queue_pause('jobs')");
+    await sql("SELECT queue_pause('jobs', 'both')");
     assert.equal((await act(rejection, 1)).problem.title, 'The queue is paused');
     await sql("SELECT queue_resume('jobs')");
 

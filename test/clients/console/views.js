@@ -78,7 +78,7 @@ run({
     await fill('q7', 1, 1234);
     await fill('q20', 1, 5);
     await kill('q20', 2, 'bad');
-    await sql("SELECT queue_pause('q3')");
+    await sql("SELECT queue_pause('q3', 'both')");
     await becomes(() => sql("SELECT count(DISTINCT queue) FROM qlog_stat_history WHERE queue IN ('q7', 'q20')"), '2');
 
     const page = await open();

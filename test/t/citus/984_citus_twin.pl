@@ -370,7 +370,7 @@ is($coordinator->sql(q{select count(*) from citus_shards where table_name = 'not
 limit_rate(0);
 like($coordinator->script($remove), qr/the worker still has messages/, 'a worker with a delayed message is not removed');
 
-$leaving->sql(q{select queue_pause('billing')});
+$leaving->sql(q{select queue_pause('billing', 'both')});
 my $exported = $leaving->sql(q{select quote_literal(m) from queue_export('billing') m});
 $heir->sql("select queue_import('billing', ${exported}::qlog_export_row, null)");
 $leaving->sql(q{select queue_drop('billing')});

@@ -36,7 +36,7 @@ $node->sql(q{create role "O'Neil"; create role "o'neil"; select "Q s".queue_crea
 foreach my $case (
 	[ 'lacks the push privilege', q{queue_push('it''s', '1')} ],
 	[ 'lacks the pop privilege', q{queue_pop('it''s')} ],
-	[ 'lacks the manage privilege', q{queue_pause('it''s')} ],
+	[ 'lacks the manage privilege', q{queue_pause('it''s', 'both')} ],
 	[ 'must be owner', q{queue_drop('it''s')} ],
 	[ 'needs the CREATE privilege', q{queue_create('q')} ])
 {

@@ -123,7 +123,7 @@ foreach my $format ('--lines', '--array')
 	is(causes(load('[1]', $format, '-U', 'guest')), '3 privilege', 'no privilege');
 	is(causes(load("[\"Gr\xfc\xdfe\"]", $format)), '3 encoding', 'another encoding');
 	is(causes(load('oops', $format)), '3 json', 'no JSON');
-	$node->sql(q{select qlog.queue_pause('q')});
+	$node->sql(q{select qlog.queue_pause('q', 'both')});
 	is(causes(load('[1]', $format)), '3 paused', 'a paused queue');
 	$node->sql(q{select qlog.queue_resume('q')});
 }

@@ -198,7 +198,7 @@ case 'a job and a mail that only a newer worker knows' => sub {
 	like($app->output, qr/is left to a newer worker: .*Novel/, 'the worker says what it lacks');
 
 	# A retry must not load a file that is half written.
-	$db->value(q{select count(queue_pause(queue)) from qlog_queues});
+	$db->value(q{select count(queue_pause(queue, 'both')) from qlog_queues});
 	await('count(*) = 0 from qlog_leases');
 	$app->append('app/jobs/novel.rb', "class Novel < Script; end\n");
 	$app->append('app/mailers/greeting.rb', "class Greeting; def bye = Script.new.note('c'); end\n");

@@ -82,7 +82,7 @@ $source->wait_for_catchup('s');
 is(definitions_of($target, 'subscriber'), definitions_of($source, 'app'), 'and later queues and changes');
 like(moved_check($target, 'subscriber'), qr/^warning\|4 queues .*$place/, 'the check says where the messages are');
 like(complaints($target, 'subscriber', q{select queue_push('late', '2')}), qr/without its messages.*$place/s, 'so does the first use');
-$source->safe_psql('app', q{select queue_pause('late'); select queue_drop('late'); truncate qlog_dumped_queues});
+$source->safe_psql('app', q{select queue_pause('late', 'both'); select queue_drop('late'); truncate qlog_dumped_queues});
 $source->wait_for_catchup('s');
 is($target->safe_psql('subscriber', q{select paused, depth from qlog_queues join qlog_stat_queues using (queue) where queue = 'late'}), '|1',
 	'once it is used, the publisher can neither change nor drop a queue');

@@ -23,7 +23,7 @@ $node->safe_psql('source', qq{create extension pgmq cascade;
 	select queue_push(q, n::text, 'k' || n % 7, 'd' || n) from unnest('{jobs,limited}'::text[]) q, generate_series(1, 500) n;
 	select pgmq.send(q, to_jsonb(n)) from unnest('{sent,held}'::text[]) q, generate_series(1, 500) n;
 	select queue_push('jobs', '0', deliver_at => '2100-01-01'), queue_unsubscribe('limited', '');
-	select queue_set(q, 'max_bytes', '1kB'), queue_set(q, 'delay', '1 h'), queue_pause(q) from unnest('{limited,held}'::text[]) q});
+	select queue_set(q, 'max_bytes', '1kB'), queue_set(q, 'delay', '1 h'), queue_pause(q, 'both') from unnest('{limited,held}'::text[]) q});
 system_or_bail('pg_dump', '-Fc', '--include-foreign-data=queue_copy', '-f', $dump, $node->connstr('source'));
 
 # The last push is a duplicate, and changes nothing.

@@ -35,7 +35,7 @@ is(disturbed(q{select string_agg(queue, ',' order by queue) from qlog_stat_queue
 is(disturbed(q{select queue_push('c', '1') is not null}), 'true', 'a push that creates its queue');
 
 # A session reads a queue's row at its first use. After that, only the commit reads it.
-is(disturbed(q{select count(*) from queue_pause('a')}, q{select queue_push('a', '1')}), '1', 'the commit of a changed definition');
+is(disturbed(q{select count(*) from queue_pause('a', 'both')}, q{select queue_push('a', '1')}), '1', 'the commit of a changed definition');
 is($node->sql(q{select queue from qlog_dumped_queues where paused is not null}), 'a', 'which is stored');
 $node->stop;
 

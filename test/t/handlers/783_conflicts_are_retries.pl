@@ -51,7 +51,7 @@ sub stop_handler
 {
 	my ($queue) = @_;
 
-	$node->sql("select queue_pause('$queue')");
+	$node->sql("select queue_pause('$queue', 'both')");
 	$node->poll_sql("select leased = 0 from qlog_stat_queues where queue = '$queue'");
 	return;
 }

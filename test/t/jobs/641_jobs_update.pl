@@ -56,7 +56,7 @@ with_old_jobs($node, 'postgres', q{
 	select queue_push_batch(q, '{1,2,3,4}', '{ann,bob,NULL,NULL}') from unnest('{pieces, dropped}'::text[]) q;
 	select job_ack(lease_id, message_id, '{"n":  1.0e2}', interval '1 h' * 9 ^ payload::text::int) from unnest('{pieces, dropped}'::text[]) q, queue_pop(q, 4);
 	select flow_push(flow_open('after', '"finished"'), 'pieces', '5'), flow_open('paused', '"refused"');
-	select job_ack(lease_id, message_id, '5'), queue_pause('paused') from queue_pop('pieces');
+	select job_ack(lease_id, message_id, '5'), queue_pause('paused', 'both') from queue_pop('pieces');
 	call job_upkeep();
 	select flow_push(flow_open('after', '"due"'), 'pieces', '6');
 	select flow_push_batch(flow_open('after', '"open"'), 'pieces', '{7,8,9}');

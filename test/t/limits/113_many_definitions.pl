@@ -56,7 +56,7 @@ cmp_ok(max(map { $_->{steps} } grep { $_->{caller} =~ /upkeep_dropped/ } $node->
 # ---- Calls that depend on each other mean the same in parts as in one entry. ----
 
 my $setup = q{select queue_drop(queue) from qlog_queues; select queue_create(q) from unnest('{a,b,c,d}'::text[]) q;
-	select queue_push(q, '1', 'p') from unnest('{a,a,a,b,c,d}'::text[]) q; select queue_pause('d');};
+	select queue_push(q, '1', 'p') from unnest('{a,a,a,b,c,d}'::text[]) q; select queue_pause('d', 'both');};
 my $mixed = q{select queue_ack(lease_id) from queue_pop('a');
 	select queue_seek('a', '', to_end => true), queue_seek('a', '', 'p', 1), queue_seek('a', '', to_end => true), queue_seek('a', '', 'p', 2);
 	select queue_subscribe('b', 'g'), queue_seek('b', 'g', to_position => 0), queue_seek('b', '', to_end => true), queue_unsubscribe('b', '');

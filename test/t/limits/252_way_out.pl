@@ -70,7 +70,7 @@ $node->restart;
 fill_up();
 
 my @ways = (
-	[ 'pause and limit', q{select from queue_pause('hog1'), queue_set('hog1', 'max_bytes', '1 MB'), queue_revoke('hog1', 'app', 'push');
+	[ 'pause and limit', q{select from queue_pause('hog1', 'both'), queue_set('hog1', 'max_bytes', '1 MB'), queue_revoke('hog1', 'app', 'push');
 		select count(*) from qlog_queues where options ->> 'max_bytes' is not null and queue = 'hog1'}, 1 ],
 	[ 'plain push', q{select count(queue_push('hog2', '1')) from generate_series(1, 5000)}, 5000 ],
 	[ 'pop', q{select count(*) > 0 from queue_pop('hog2', 100, auto_ack => true)}, 't' ],

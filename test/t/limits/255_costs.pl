@@ -65,7 +65,7 @@ my @cases = (
 	[q{select queue_set('q', 'retry_limit', '7')}],
 	[q{select queue_reset('q', 'retry_limit')}],
 	[q{select queue_rename('q', 'r'); select queue_rename('r', 'q')}],
-	[q{select queue_pause('q')}],
+	[q{select queue_pause('q', 'both')}],
 	[q{select queue_resume('q')}],
 	[q{select queue_owner('q', 'other'); select queue_owner('q', current_user::regrole)}],
 	[q{select queue_grant('q', 'other', 'push')}],

@@ -31,7 +31,7 @@ $session->query(q{begin; update accounts set version = 1 where id <= 300; select
 my $passes = q{select passes from qlog_stat_workers where role = 'retention'};
 $node->poll_sql("select ($passes) > 3 + " . $node->sql($passes));
 is($node->sql($count), 304, 'an open transaction keeps its partitions');
-$node->sql(q{select queue_pause('late')});
+$node->sql(q{select queue_pause('late', 'both')});
 is($session->query('commit')->{error}, '55000', 'a COMMIT fails in its last entry');
 $node->poll_sql($count, 4);
 is($node->sql($kept), 'delayed finished ready', 'its partitions go too');

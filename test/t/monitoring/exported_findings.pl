@@ -18,7 +18,7 @@ foreach my $file (qw(postgres_exporter.yml cloudnativepg.yml sql_exporter.yml))
 $node->sql(q{create role prometheus in role pg_monitor;
 	create schema qlog; grant usage on schema qlog to public; create extension qlog schema qlog version '1.10'});
 $node->sql(q{set search_path = qlog;
-	select queue_create('paused'), queue_pause('paused');
+	select queue_create('paused'), queue_pause('paused', 'both');
 	select queue_create('failing', '{"retry_delay": "1 h"}'), queue_subscribe('failing', 'audit');
 	select count(queue_push('failing', '1')) from generate_series(1, 10);
 	select queue_nack(min(lease_id)) from queue_pop('failing', 10, 'audit')});

@@ -72,7 +72,7 @@ is(result(q{select queue_subscribe('q', 'audit', 'oldest')}) . result(find('{"n"
 is(result(q{select count(*), bool_and(payload::jsonb->'n' = to_jsonb(position + 1)) from queue_pop('q', 3000, 'audit')}), '3000|t', 'which notices nothing');
 
 fill(3000);
-$db->value(q{select queue_pause('q')});
+$db->value(q{select queue_pause('q', 'both')});
 is(result(find('{"n": 2999}')), '', 'a paused queue gives nothing');
 
 fill(3000);

@@ -60,7 +60,7 @@ async function newQueues() {
   for (const [kind, own] of Object.entries(options)) {
     await sql('SELECT qlog.queue_create($1, $2)', prefix + kind, own);
   }
-  await sql('SELECT qlog.queue_pause($1::text)', `${prefix}paused`);
+  await sql("SELECT qlog.queue_pause($1::text, 'both')", `${prefix}paused`);
   return prefix;
 }
 

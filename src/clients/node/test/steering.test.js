@@ -33,7 +33,8 @@ async function steer(client, queue) {
     retry_limit: 12,
   });
 
-  await pauseQueue(client, queue);
+  await assert.rejects(pauseQueue(client, queue), /needs a side/);
+  await pauseQueue(client, queue, { side: 'both' });
   await resumeQueue(client, queue, { side: 'push' });
   assert.equal(await column('paused', queue), 'pop');
   await resumeQueue(client, queue);
@@ -286,7 +287,7 @@ runTests({
     assert.deepEqual([retry_limit, lease], [9, '5 s']);
     await pushBatch(db, numbers, [2]);
     await qlog.flowOpen(db, numbers, 3);
-    await pauseQueue(db, numbers);
+    await pauseQueue(db, numbers, { side: 'both' });
     await resumeQueue(db, numbers);
     assert.equal(await qlog.jobSend(db, numbers, id, 'go'), 'sent');
     assert.equal((await qlog.jobSteps(db, numbers, id)).length, 1);

@@ -76,7 +76,7 @@ def new_queues():
     options = {"first": {}, "second": {}, "full": {"max_bytes": 0}, "paused": {}}
     for kind, own in options.items():
         sql("SELECT qlog.queue_create(%s, %s::jsonb)", prefix + kind, json.dumps(own))
-    sql("SELECT qlog.queue_pause(%s::text)", prefix + "paused")
+    sql("SELECT qlog.queue_pause(%s::text, 'both')", prefix + "paused")
     return prefix
 
 

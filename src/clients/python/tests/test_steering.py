@@ -153,7 +153,7 @@ def test_all_happens_in_the_transaction_of_the_caller():
     with _db.transaction(force_rollback=True):
         ensure_queue(_db, queue, retry_limit=2)
         assert qlog_pg.job_cancel(_db, queue, job)
-        qlog_pg.pause_queue(_db, queue)
+        qlog_pg.pause_queue(_db, queue, side="both")
     assert (options_of(queue), qlog_pg.queue_counts(_db, queue).ready) == ({"retry_limit": 1}, 1)
 
 

@@ -3,7 +3,7 @@
 
 const { conflictDelayMs } = require('./backoff');
 const { Blameless, Reject, Snooze, StepFailed, Suspension, Unavailable } = require('./errors');
-const { isConflict, isServerConflict, lacksExtension, someCause } = require('./errors');
+const { isConflict, isPausedPush, isServerConflict, lacksExtension, someCause } = require('./errors');
 
 /**
  * @typedef {object} Failure
@@ -33,6 +33,15 @@ const { isConflict, isServerConflict, lacksExtension, someCause } = require('./e
 const CONFLICTS_MAX = 10;
 const NACKS_IN_A_ROW_MAX = 3;
 const EXTENSION_DELAY = '5 s'; // between two tries of a job that lacks an extension
+const PAUSED_DELAY = '5 s'; // and of one that pushes to a paused queue
+
+/**
+ * After a StepFailed, each retry of the job would meet the same stored failure.
+ * @param {unknown} error
+ */
+function isFinal(error) {
+  return error instanceof Reject || someCause(error, (each) => each instanceof StepFailed);
+}
 
 /**
  * @param {Failure} failure
@@ -56,17 +65,18 @@ function answerFor(failure, chance) {
   if (lacksExtension(error) && !(error instanceof Reject)) {
     return { kind: 'release', cause: 'blameless', delay: EXTENSION_DELAY };
   }
+  if (isPausedPush(error) && !isFinal(error)) {
+    return { kind: 'release', cause: 'blameless', delay: PAUSED_DELAY };
+  }
 
   // A job that meets a conflict every time must die in the end, like any other that keeps failing.
   if (!serverConflicts && isConflict(error) && timesPutOff < CONFLICTS_MAX) {
     return { kind: 'release', cause: 'conflict', delayMs: conflictDelayMs(timesPutOff, chance) };
   }
-  // Each retry of the job would meet the same stored failure.
-  const isFinal = error instanceof Reject || someCause(error, (each) => each instanceof StepFailed);
-  if (serverConflicts && !isFinal && isServerConflict(error)) {
+  if (serverConflicts && !isFinal(error) && isServerConflict(error)) {
     return { kind: 'release', cause: 'server conflict' };
   }
-  return { kind: isFinal ? 'reject' : 'nack', cause: 'error' };
+  return { kind: isFinal(error) ? 'reject' : 'nack', cause: 'error' };
 }
 
 /**

@@ -3,7 +3,7 @@
 
 const { milliseconds, toInterval } = require('../time/durations');
 const { Reject, SQLSTATE, Snooze, Suspension } = require('./errors');
-const { isConflict, isServerConflict, lacksExtension, sqlstate } = require('./errors');
+const { isConflict, isPausedPush, isServerConflict, lacksExtension, sqlstate } = require('./errors');
 
 /**
  * @typedef {object} RetryRules
@@ -63,7 +63,7 @@ function toRetryRules(options, stepRetries) {
  * @param {unknown} error
  */
 function isFailedTry(error, serverConflicts = false) {
-  if (serverConflicts && isServerConflict(error)) return false;
+  if (isPausedPush(error) || (serverConflicts && isServerConflict(error))) return false;
   const isAnswer = [Reject, Snooze, Suspension].some((Class) => error instanceof Class);
   const isLeaseLost = sqlstate(error) === SQLSTATE.leaseLost;
   return !(isAnswer || isLeaseLost || isConflict(error) || lacksExtension(error));

@@ -27,6 +27,13 @@ test('a job that is not to blame is released', () => {
   assert.equal(answer(new Error(), { isCancelled: true, isBlameless: true }), 'release cancelled');
 });
 
+test('a push to a paused queue costs no attempt', () => {
+  const paused = Object.assign(new Error('queue "mail" is paused'), { code: '55000' });
+  assert.equal(answer(paused), 'release blameless 5 s');
+  assert.equal(answer(new Error('query failed', { cause: paused })), 'release blameless 5 s');
+  assert.equal(answer(withCode('55000')), 'nack error');
+});
+
 test('a snooze keeps its delay, whatever else has happened', () => {
   const facts = { isCancelled: true, isBlameless: true };
   assert.equal(answer(new Snooze('1 h'), facts), 'release snooze 1 h');

@@ -13,6 +13,7 @@ from .errors import (
     class_and_text,
     is_conflict,
     is_from_function,
+    is_paused_push,
     is_server_conflict,
     lacks_extension,
     sqlstate,
@@ -100,7 +101,7 @@ def counts_as_try(error: BaseException, server_conflicts: bool = False) -> bool:
     """Has a step failed with this error? The others are decisions, or no fault of the step."""
     if not isinstance(error, Exception) or isinstance(error, (Reject, Snooze, Blameless)):
         return False
-    if server_conflicts and is_server_conflict(error):
+    if is_paused_push(error) or (server_conflicts and is_server_conflict(error)):
         return False
     return not (is_conflict(error) or sqlstate(error) == LEASE_LOST or lacks_extension(error))
 

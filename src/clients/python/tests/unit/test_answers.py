@@ -9,8 +9,8 @@ from qlog_pg.rules.answers import RELEASE, Answer, answer_for, answer_for_snooze
 from qlog_pg.rules.errors import Blameless, brief_reason, full_reason, is_conflict, is_permanent
 
 
-def with_state(state):
-    return type("Failure", (Exception,), {"sqlstate": state})("it failed")
+def with_state(state, message="it failed"):
+    return type("Failure", (Exception,), {"sqlstate": state})(message)
 
 
 @pytest.mark.parametrize(
@@ -26,6 +26,12 @@ def with_state(state):
 )
 def test_answer_for(error, facts, answer):
     assert answer_for(error, **facts) == answer
+
+
+def test_a_push_to_a_paused_queue_costs_no_attempt():
+    assert answer_for(with_state("55000", 'queue "mail" is paused')) == Answer("release", "5 s")
+    assert answer_for(with_state("55000")).kind == "nack"
+    assert answer_for(ValueError('queue "mail" is paused')).kind == "nack"
 
 
 def test_snooze():
