@@ -3,7 +3,7 @@ SELECT count(*) FROM queue_push_batch('expiry', ARRAY['1', '2']);
 SELECT lease_id, array_agg(message_id ORDER BY "position") AS ids FROM queue_pop('expiry', 2, lease => '30 ms') GROUP BY lease_id \gset
 DO $$ BEGIN WHILE (SELECT ready FROM depth WHERE queue = 'expiry') < 2 LOOP PERFORM pg_sleep(0.01); END LOOP; END $$;
 SELECT expired FROM qlog_stat_queues WHERE queue = 'expiry';
-SELECT queue_ack(:lease_id), queue_ack(:lease_id, :'ids'::uuid[]), queue_nack(:lease_id), queue_renew(:lease_id);
+SELECT queue_ack(:lease_id, strict => false), queue_ack(:lease_id, :'ids'::uuid[], false), queue_nack(:lease_id), queue_renew(:lease_id);
 SELECT "position", attempt FROM queue_pop('expiry', 2);
 
 -- Acknowledged, and lost before COMMIT: 40001, and the table change goes with it.

@@ -47,10 +47,13 @@ SELECT lease_id FROM queue_pop('null', 2) GROUP BY 1 \gset
 SELECT queue_renew(:lease_id, NULL) IS NOT NULL AS renewed;
 SELECT queue_reject(:lease_id, NULL, NULL);
 SELECT queue_ack(:lease_id, NULL);
+SELECT queue_reject(:lease_id, reason => NULL);
+SELECT queue_ack(:lease_id, NULL, false);
 SELECT queue_subscribe('null', 'g', NULL), queue_redrive('null', NULL, NULL), queue_purge_dead('null', NULL), queue_purge('null', NULL) > 0 AS purged;
 SELECT outcome($$SELECT queue_seek('null', 'g', NULL, NULL, NULL, NULL)$$);
 SELECT queue_seek('null', 'g', NULL, NULL, NULL, true);
 SELECT queue_pause('null', NULL);
+SELECT queue_pause('null', 'both');
 SELECT paused FROM qlog_queues WHERE queue = 'null';
 SELECT queue_resume('null', NULL);
 CALL queue_wait('null', '0', NULL);

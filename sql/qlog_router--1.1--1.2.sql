@@ -3,3 +3,79 @@
 
 DROP EVENT TRIGGER qlog_router_name_routines;
 DROP FUNCTION qlog_router.name_routines();
+
+-- In message_ids, the one id of the default stands for all messages, so that NULL can be refused. A node is never sent
+-- that id, because older versions do not know it. The twins without ids leave the argument out instead.
+
+CREATE FUNCTION qlog_router.means_all(message_ids uuid[]) RETURNS boolean LANGUAGE plpgsql IMMUTABLE SET search_path = pg_catalog, pg_temp AS $$ BEGIN
+	IF message_ids IS NULL THEN
+		RAISE null_value_not_allowed USING MESSAGE = 'argument "message_ids" must not be null',
+			DETAIL = 'array_agg() of no rows gives NULL, which must not be taken for all messages.',
+			HINT = 'Omit the argument to mean all messages. For a list that may be empty, pass coalesce(..., ''{}'').';
+	END IF;
+	RETURN message_ids = '{ffffffff-ffff-ffff-ffff-ffffffffffff}';
+END $$;
+
+CREATE FUNCTION qlog_router.ack_whole(int[], bigint, boolean) RETURNS SETOF bigint LANGUAGE plproxy ROWS 10
+AS $$ CLUSTER 'qlog'; RUN ON pg_catalog.unnest($1); SELECT * FROM queue_ack($2, strict => $3); $$;
+
+CREATE FUNCTION qlog_router.reject_whole(int[], bigint, text) RETURNS SETOF bigint LANGUAGE plproxy ROWS 10
+AS $$ CLUSTER 'qlog'; RUN ON pg_catalog.unnest($1); SELECT * FROM queue_reject($2, reason => $3); $$;
+
+CREATE FUNCTION qlog_router.purge_all_dead(int[], text, text) RETURNS SETOF bigint LANGUAGE plproxy ROWS 10
+AS $$ CLUSTER 'qlog'; RUN ON pg_catalog.unnest($1); SELECT * FROM queue_purge_dead($2, $3); $$;
+
+CREATE OR REPLACE FUNCTION queue_ack(lease_id bigint, message_ids uuid[] DEFAULT '{ffffffff-ffff-ffff-ffff-ffffffffffff}', strict boolean DEFAULT NULL)
+RETURNS bigint LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	nodes int[] := ARRAY[qlog_router.lease_node(lease_id)];
+BEGIN
+	-- As on a node, an ack with strict => false takes NULL for all messages.
+	IF (CASE WHEN message_ids IS NULL AND NOT "strict" THEN true ELSE qlog_router.means_all(message_ids) END) THEN
+		RETURN (SELECT qlog_router.ack_whole(nodes, qlog_router.local_lease(lease_id), "strict"));
+	END IF;
+	RETURN (SELECT qlog_router.queue_ack(nodes, qlog_router.local_lease(lease_id), message_ids, "strict"));
+END $$;
+
+CREATE OR REPLACE FUNCTION queue_reject(lease_id bigint, message_ids uuid[] DEFAULT '{ffffffff-ffff-ffff-ffff-ffffffffffff}', reason text DEFAULT NULL)
+RETURNS bigint LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	nodes int[] := ARRAY[qlog_router.lease_node(lease_id)];
+BEGIN
+	IF qlog_router.means_all(message_ids) THEN
+		RETURN (SELECT qlog_router.reject_whole(nodes, qlog_router.local_lease(lease_id), reason));
+	END IF;
+	RETURN (SELECT qlog_router.queue_reject(nodes, qlog_router.local_lease(lease_id), message_ids, reason));
+END $$;
+
+CREATE OR REPLACE FUNCTION queue_purge_dead(queue text, consumer_group text DEFAULT NULL, message_ids uuid[] DEFAULT '{ffffffff-ffff-ffff-ffff-ffffffffffff}')
+RETURNS bigint LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$ BEGIN
+	IF qlog_router.means_all(message_ids) THEN
+		RETURN (SELECT sum(r) FROM qlog_router.purge_all_dead(qlog_router.nodes_of(queue), queue, consumer_group) AS r);
+	END IF;
+	RETURN (SELECT sum(r) FROM qlog_router.queue_purge_dead(qlog_router.nodes_of(queue), queue, consumer_group, message_ids) AS r);
+END $$;
+
+CREATE OR REPLACE FUNCTION queue_ack_all(lease_ids bigint[], strict boolean DEFAULT NULL)
+RETURNS bigint LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$ BEGIN
+	-- Let a node refuse a NULL before any other node has committed.
+	IF lease_ids IS NULL OR EXISTS (SELECT FROM unnest(lease_ids) AS id WHERE id IS NULL) THEN
+		PERFORM qlog_router.queue_ack_all('{0}', '{NULL}', "strict");
+	END IF;
+	IF "strict" THEN
+		PERFORM qlog_router.sole_node(ARRAY(SELECT qlog_router.lease_node(id) FROM unnest(lease_ids) AS id));
+	END IF;
+	RETURN (SELECT coalesce(sum(r), 0)
+		FROM (SELECT qlog_router.lease_node(id), array_agg(qlog_router.local_lease(id)) FROM unnest(lease_ids) AS id GROUP BY 1) AS l (node, ids),
+			qlog_router.queue_ack_all(ARRAY[l.node], l.ids, "strict") AS r);
+END $$;
+
+-- A node of an older version would take NULL for both sides.
+CREATE OR REPLACE FUNCTION queue_pause(queue text, side text DEFAULT NULL)
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$ BEGIN
+	IF side IS NULL THEN
+		RAISE null_value_not_allowed USING MESSAGE = 'queue_pause() needs the argument "side"',
+			HINT = 'Pass ''pop'' to stop the consumers while pushes go on, ''push'' to make pushes fail, or ''both''.';
+	END IF;
+	PERFORM qlog_router.queue_pause(qlog_router.nodes_of(queue), queue, side);
+END $$;

@@ -77,7 +77,7 @@ SELECT count(*) FROM queue_push_batch('ack strict', ARRAY['1', '2', '3', '4']);
 SELECT lease_id, array_agg(message_id ORDER BY "position") AS ids FROM queue_pop('ack strict', 3) GROUP BY lease_id \gset
 SELECT replace(outcome(format('SELECT queue_ack(%s, %L::uuid[], strict => true)', :lease_id, (:'ids'::uuid[])[1:2] || '00000000-0000-0000-0000-000000000001'::uuid)), :'lease_id', 'LEASE');
 SELECT replace(outcome(format('SELECT queue_ack(%s, %L::uuid[], true)', :lease_id, '{}')), :'lease_id', 'LEASE');
-SELECT outcome($$SELECT queue_ack(42, strict => true)$$), queue_ack(42, strict => false), queue_ack(42, NULL, NULL);
+SELECT outcome($$SELECT queue_ack(42, strict => true)$$), queue_ack(42, strict => false), queue_ack(42, strict => NULL);
 SELECT ready, leased, acked FROM depth WHERE queue = 'ack strict';
 SELECT queue_ack(:lease_id, (:'ids'::uuid[])[1:1] || (:'ids'::uuid[])[1:2], strict => true);
 BEGIN;

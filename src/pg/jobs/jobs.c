@@ -28,6 +28,7 @@
 #include "pg/catalog/jobs_version.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
+#include "pg/message/late_answer.h"
 #include "pg/message/run.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
@@ -411,7 +412,7 @@ qlog_jobs_lease_place(uint64 id, uint64 *queue, Datum *group)
 Datum
 qlog_jobs_lease(PG_FUNCTION_ARGS)
 {
-	uint64		lease = qlog_lease_id(PG_GETARG_DATUM(0));
+	uint64		lease = qlog_late_heir_or_self(qlog_lease_id(PG_GETARG_DATUM(0)));
 	QlogListed	listed = {0};
 	QlogRow		row = {0};
 	uint64		queue;

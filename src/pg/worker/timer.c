@@ -21,6 +21,7 @@
 #include "pg/base/times.h"
 #include "pg/xact/put_back.h"
 #include "pg/log/heartbeat.h"
+#include "pg/shared/lapses.h"
 #include "pg/trace/capture.h"
 #include "pg/worker/duty.h"
 
@@ -62,10 +63,14 @@ timer_has_expired(const QcLease *lease, int64 now)
 static uint32
 timer_choose_slice(const QcLease *lease, const void *context, QcPutBackItem *items)
 {
+	uint32		n;
+
 	(void) context;
 	if (!timer_has_expired(lease, qlog_monotonic()))
 		return 0;
-	return qc_lease_slice(qlog_state, QC_AT(qlog_state, QcFlight, lease->flights.head), items);
+	n = qc_lease_slice(qlog_state, QC_AT(qlog_state, QcFlight, lease->flights.head), items);
+	qlog_lapses_note_slice(lease, items, n);
+	return n;
 }
 
 /*
@@ -100,6 +105,7 @@ timer_encode_releases(void *context, QcWriter *w)
 		release.messages = lease->nflights;
 		release.batch = lease->nflights > 1 || qc_lease_expiring(lease);
 		messages += lease->nflights;
+		qlog_lapses_note_rest(lease, QLOG_LAPSE_EXPIRED);
 		qc_effect_put(w, QC_EFFECT_RELEASE, &release, 0);
 		n++;
 	}

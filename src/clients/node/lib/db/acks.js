@@ -28,9 +28,10 @@ const ACK_ONE_WITH_OUTCOMES = `
 
 const ACK_MANY_WITH_OUTCOMES = `
   SELECT a.id,
-         CASE a.plain WHEN '{}' THEN 0 ELSE qlog.queue_ack(a.id, a.plain) END +
+         CASE a.plain WHEN '{}' THEN 0 ELSE qlog.queue_ack(a.id, a.plain, false) END +
          CASE a.ids WHEN '{}' THEN 0 ELSE qlog_jobs.job_ack_batch(
-           a.queue, a.id, a.ids, a.results, a.attempts, a.partitions, a.elapsed, $2, a.keep)
+           a.queue, a.id, a.ids, a.results, a.attempts, a.partitions, a.elapsed, $2, a.keep,
+           false)
          END AS count
   FROM ${BRIEFLY}, json_to_recordset($1) AS a (
     id bigint, queue text, keep interval, plain uuid[], ids uuid[], results text[],

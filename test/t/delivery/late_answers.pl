@@ -1,0 +1,220 @@
+# Acks and rejects without `strict` that come after their lease has ended. They count while nobody else holds or has finished
+# the messages. Otherwise their transaction commits no rows and no pushes.
+
+use strict;
+use warnings;
+
+use QlogNode;
+use QlogWire;
+use Test::More;
+
+my $node = QlogNode->started('main', conf => ['fsync = off']);
+$node->sql('create extension qlog_jobs; create table paid (job text); create role worker; grant insert on paid to worker');
+
+my $queues = 0;
+my $queue;
+
+# Makes a new queue with so many messages, and leases all of them. Returns the lease and the ids, as SQL.
+sub leased
+{
+	my ($count, %with) = @_;
+	my $options = $with{options} // '{}';
+	my $key = $with{key} // 'null';
+	my $time = $with{time} // '1 h';
+
+	$queue = 'q' . ++$queues;
+	$node->sql("select queue_create('$queue', '$options');
+		select count(queue_push('$queue', to_json(n), partition => $key)) from generate_series(1, $count) n");
+	my @rows = map { [ split /\|/ ] } split /\n/, $node->sql("select lease_id, message_id from queue_pop('$queue', $count, lease => '$time')");
+	die "popped too few" if @rows != $count;
+	return ($rows[0][0], map { "'$_->[1]'::uuid" } @rows);
+}
+
+sub expire
+{
+	my ($lease) = @_;
+
+	$node->sql("select queue_renew($lease, '10 ms')");
+	return $node->poll_sql("select count(*) = 0 from qlog_leases where lease_id = $lease");
+}
+
+sub expired { my (@arguments) = @_; my @lease = leased(@arguments); expire($lease[0]); return @lease }
+
+# Pops one message again, and returns the new lease.
+sub retake { return $node->sql("select lease_id from queue_pop('$queue', wait => '5 s')") }
+
+# Answers in a transaction that has other work. Returns the answer's result, or the SQLSTATE.
+sub work
+{
+	my ($answer, $does) = @_;
+	my $db = QlogWire->to($node);
+	my $result = $db->query('begin; ' . ($does // "insert into paid values ('$queue')") . "; select $answer");
+	my $error = $result->{error} // $db->query('commit')->{error};
+
+	$db->close;
+	return $error // $result->{rows}[-1][0];
+}
+
+sub rows_and_messages
+{
+	return $node->sql("select (select count(*) from paid where job = '$queue'), count(*) from qlog_messages where queue = '$queue' and state <> 'dead'");
+}
+
+my %answers = (
+	'queue_ack' => 'queue_ack(LEASE)',
+	'queue_ack by id' => 'queue_ack(LEASE, array[ID])',
+	'queue_ack_all' => 'queue_ack_all(array[LEASE])',
+	'queue_reject' => 'queue_reject(LEASE)',
+	'job_ack' => 'job_ack(LEASE, ID)',
+	'job_ack_batch' => q{job_ack_batch('any', LEASE, array[ID])});
+foreach my $name (sort keys %answers)
+{
+	my $answer = sub { my ($lease, $id) = @_; return $answers{$name} =~ s/LEASE/$lease/r =~ s/\bID\b/$id/r };
+	my ($lease, $id) = expired(1);
+
+	is(work($answer->($lease, $id)) . '|' . rows_and_messages(), '1|1|0', "a late $name counts while the message waits");
+	is(work($answer->($lease, $id)), 'QL002', "and its work cannot be repeated") if $name ne 'queue_reject';
+
+	($lease, $id) = expired(1);
+	my $second = retake();
+	is(work($answer->($lease, $id)), 'QL001', "$name commits no rows while another worker holds the message");
+	is(work($answer->($second, $id)), 1, 'that worker commits');
+	is(work($answer->($lease, $id)) . '|' . rows_and_messages(), 'QL001|1|0', "nor does $name commit rows afterwards");
+	is(work($answer->($lease, $id), q{select queue_push('next', '1')}), 'QL001', 'or pushes');
+	is(work($answer->($lease, $id), 'select'), 0, 'but alone it returns 0');
+}
+
+my ($lease, @ids) = expired(1);
+is(work("queue_ack($lease, strict => true)"), 'QL001', 'strict => true refuses an expired lease');
+is(work("queue_ack($lease, strict => false)"), 0, 'strict => false lets the rows commit');
+is(work("job_ack($lease, $ids[0], 'no JSON'::text, strict => false)"), 0, 'also beside a result that cannot be stored');
+is(work("queue_ack($lease)", 'set local role worker'), '42501', 'a late ack needs the privilege pop');
+$node->sql("begin; select queue_ack($lease); rollback");
+is($node->sql("select attempt from qlog_messages where queue = '$queue'"), 1, 'the rollback of a late ack costs no second attempt');
+$node->sql("select queue_grant('$queue', 'worker', 'pop')");
+is(work("job_keep_steps($lease, $ids[0])", "set local role worker; select job_ack($lease, $ids[0], '7'::text)"), '', 'it can be tried again, and keep its steps');
+is($node->sql("select attempt, result from job_outcomes where queue = '$queue'"), '1|7', 'with its outcome');
+
+# The hint.
+($lease) = expired(1);
+retake();
+my $error = ($node->psql('postgres', "begin; insert into paid values ('x'); select queue_ack($lease); commit"))[2];
+like($error, qr/has lost its messages.*HINT: .*queue_renew\(\), or pop with a longer lease/s, 'the hint names both remedies');
+is(work('1', "savepoint s; select queue_ack($lease); rollback to s; insert into paid values ('x')"), 1, 'a rollback to a savepoint takes a miss back');
+is(work('1', "savepoint s; select queue_ack($lease); release s; insert into paid values ('x')"), 'QL001', 'its release does not');
+
+# Batches.
+foreach my $case ([ 'with many keys', 300, 'n::text' ], [ 'of one key', 2500, q{'key'} ], [ 'without keys', 2500, 'null' ])
+{
+	my ($what, $count, $key) = @$case;
+
+	($lease) = expired($count, key => $key);
+	is(work("queue_ack($lease)") . '|' . rows_and_messages(), "$count|1|0", "a large batch $what counts");
+}
+($lease, @ids) = expired(3, key => q{'key'});
+is(work("queue_ack($lease, array[$ids[0]]) + queue_ack($lease, array[$ids[1]])"), 2, 'one transaction acknowledges a key message by message');
+is(work("queue_ack($lease)") . '|' . rows_and_messages(), '1|2|0', 'and another the rest');
+
+($lease, @ids) = expired(3);
+my $taken = $node->sql("select quote_literal(message_id) || '::uuid' from queue_pop('$queue', wait => '5 s')");
+is(work("queue_ack($lease)"), 'QL001', 'a batch misses if one message is taken');
+my ($free) = grep { $_ ne $taken } @ids;
+is(join('|', map { work("queue_ack($lease, array[$_])") } $free, $taken), '1|QL001', 'but a free one counts if it is named');
+is(work("queue_ack($lease)", 'select') . '|' . rows_and_messages(), '1|1|1', 'and without work, the batch finishes those that are free');
+
+($lease, @ids) = expired(2, key => q{'key'});
+retake();
+is(work("queue_ack($lease, array[$ids[1]])"), 'QL001', 'a late ack does not overtake the worker of its key');
+
+foreach my $limit ('"rate_limit": 1, "rate_period": "1 h"', '"partition_rate_limit": 1', '"concurrency_limit": 1')
+{
+	($lease) = expired(1, options => "{$limit}", key => q{'key'});
+	is(work("queue_ack($lease)"), 1, "a late ack counts with $limit");
+}
+
+# What has happened to the message meanwhile.
+foreach my $case (
+	[ 'was deleted', 'delete from qlog_messages where queue = QUEUE', 0 ],
+	[ 'was given back', 'select queue_nack(LEASE)', 0 ],
+	[ 'was rejected', 'select queue_reject(LEASE)', 0 ],
+	[ 'was released by another session and taken', 'select queue_release(LEASE); select from queue_pop(QUEUE)', 'QL001' ],
+	[ 'was rescheduled', 'update qlog_messages set visible_at = now() where queue = QUEUE', 'QL001' ],
+	[ 'is due again after a seek', q{select queue_seek(QUEUE, '', to_position => 0)}, 'QL001' ])
+{
+	my ($what, $change, $expected) = @$case;
+
+	($lease) = leased(1);
+	$node->sql($change =~ s/QUEUE/'$queue'/gr =~ s/LEASE/$lease/r);
+	is(work("queue_ack($lease)"), $expected, "the message $what: $expected");
+}
+
+# An operator gives back what a worker holds, who then turns out to be alive.
+foreach my $call ('queue_release(LEASE)', 'queue_nack(LEASE, array[ID])', q{queue_fail(LEASE, reason => 'hung')})
+{
+	my $operator = q{set application_name = operator};
+
+	($lease, @ids) = leased(2);
+	my $give_back = "select $call" =~ s/LEASE/$lease/r =~ s/\bID\b/$ids[0]/r;
+	$node->sql("$operator; $give_back");
+	is(work("queue_ack($lease)"), 'QL001', "after another consumer's $call, the worker misses");
+	is(work("queue_ack($lease, array[$ids[0]])"), 'QL001', 'also by id');
+
+	($lease, @ids) = leased(2);
+	$give_back = "select $call" =~ s/LEASE/$lease/r =~ s/\bID\b/$ids[0]/r;
+	like(work("queue_ack($lease)", "$operator; $give_back; insert into paid values ('x')"), qr/^[01]$/, 'but the session that has called it does not');
+}
+my $db = QlogWire->to($node);
+$node->sql(q{select queue_push('twin', '1')});
+$lease = $db->value(q{select lease_id from queue_pop('twin')});
+QlogWire->to($node)->value("select queue_release($lease)");
+is($db->query("insert into paid values ('twin'); select queue_ack($lease)")->{error}, 'QL001', 'a worker without a pool misses whoever has released its lease');
+
+# A delete after the lease has expired.
+($lease, @ids) = expired(3);
+$node->sql("delete from qlog_messages where queue = '$queue' and message_id = $ids[1]");
+is(work("queue_ack($lease, array[" . join(',', @ids) . '])') . '|' . rows_and_messages(), '2|1|0', 'a late batch leaves out a deleted message');
+($lease) = expired(1);
+my $last = retake();
+expire($last);
+$node->sql("delete from qlog_messages where queue = '$queue'");
+is(join('|', map { work("queue_ack($_)") } $lease, $last), 'QL001|0', 'of two late workers of a deleted message, only the last commits');
+
+($lease, @ids) = leased(2, key => q{'key'});
+$node->sql("select queue_nack($lease, array[$ids[0]])");
+is(work("queue_ack($lease, array[$ids[1]])"), 'QL001', 'a message that a nack has taken along is missed if it is named');
+is(work("queue_ack($lease)"), 0, 'but not by an ack of what is left');
+
+($lease) = expired(1, options => '{"retry_limit": 0}');
+is(work("queue_ack($lease)"), 'QL001', 'a message without attempts is missed');
+
+# Two sessions send the same late ack, or one has locked the message.
+foreach my $case (
+	[ 'select queue_ack(LEASE)', 'commit', 'QL002' ], [ 'select queue_ack(LEASE)', 'rollback', 'commits' ],
+	[ 'select from qlog_messages where queue = QUEUE for update', 'commit', 'commits' ],
+	[ 'delete from qlog_messages where queue = QUEUE', 'commit', 'commits' ])
+{
+	my ($statement, $end, $expected) = @$case;
+	my ($first, $second) = map { QlogWire->to($node) } 1, 2;
+
+	($lease) = expired(1);
+	$first->value('begin; ' . $statement =~ s/QUEUE/'$queue'/r =~ s/LEASE/$lease/r);
+	$second->send_query("insert into paid values ('$queue'); select queue_ack($lease)");
+	$node->poll_sql(q{select count(*) = 1 from pg_stat_activity where wait_event_type = 'Lock'});
+	$first->value($end);
+	is($second->result->{error} // 'commits', $expected, "a late ack waits for \"$statement\" and its $end: $expected");
+}
+
+# A start keeps accepted acks, and forgets what only made acks harmless.
+my ($accepted) = expired(2);
+my $accepted_queue = $queue;
+is(work("queue_ack($accepted)"), 2, 'a late ack before a crash');
+my ($forgotten) = expired(1);
+($lease, @ids) = leased(2);
+$node->sql("update qlog_messages set visible_at = now() where queue = '$queue' and message_id = $ids[0]; select qlog_checkpoint()");
+$node->stop('immediate');
+$node->start;
+is($node->sql("select count(*), queue_ack($accepted) from qlog_messages where queue = '$accepted_queue'"), '0|2', 'is kept, and can be repeated');
+is(work("queue_ack($forgotten)"), 'QL001', 'a lease that expired before the start is a miss');
+is(work("queue_ack($lease)"), 'QL001', 'and so is one that had lost a message');
+
+done_testing();
