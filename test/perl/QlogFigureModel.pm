@@ -353,8 +353,8 @@ sub ack
 	my ($self, $lease, $count) = @_;
 	my ($queue, $group) = @$lease{qw(queue group)};
 	my @items = $self->take_from($lease, $count);
-	my $ids = @{ $lease->{items} } ? "'{" . join(',', map { $_->{message}{id} } @items) . "}'" : 'null';
-	my ($time) = $self->call("select queue_ack($lease->{id}, $ids)");
+	my $ids = @{ $lease->{items} } ? ", '{" . join(',', map { $_->{message}{id} } @items) . "}'" : '';
+	my ($time) = $self->call("select queue_ack($lease->{id}$ids)");
 
 	remove_items($group, @items);
 	$_->{acked} += @items foreach $queue, $group;

@@ -88,7 +88,8 @@ sub do_remove
 		my $purges = rand() < (%named ? 0.5 : 0.15);
 
 		splice @taken, $batch if !$purges && @taken > $batch;
-		agree(run($purges ? "select queue_purge_dead('q', '$group', $ids)" : "select queue_redrive('q', '$group', $batch, $ids, only_group => $only)")->[0][0],
+		agree(run($purges ? "select queue_purge_dead('q', '$group'" . (%named ? ", $ids)" : ')')
+			: "select queue_redrive('q', '$group', $batch, $ids, only_group => $only)")->[0][0],
 			scalar @taken, 'a removal');
 		$done{ $purges ? 'purged' : "redriven $only" } += @taken;
 		my %gone = map { $_ => 1 } @taken;
