@@ -61,14 +61,15 @@ my $objects = q{
 	create function send(body jsonb) returns uuid return queue_push('mine', body);
 	create function send_all(bodies text[]) returns bigint return (select count(*) from queue_push_batch('mine', bodies));
 	create function allow() returns void begin atomic select queue_grant('mine', 'app'::text::%1$s, 'pop'); end;
+	create function finish() returns bigint return queue_ack(1);
 	create function the_rest() returns void begin atomic
 		select queue_push('rest', '1'), queue_push('rest', '1'::json), queue_push('rest', '1'::bytea),
 			queue_push_batch_bytea('rest', '{1}'), queue_push_batch_json('rest', '[1]'), queue_transaction('[]');
-		select queue_ack(1), queue_nack(1), queue_renew(1), queue_redrive('rest'), queue_purge_dead('rest');
+		select queue_nack(1), queue_renew(1), queue_redrive('rest'), queue_purge_dead('rest');
 		select from qlog_stat_queues() q, qlog_stat_partitions() p, qlog_stat_consumer_groups() g, qlog_stat_log() l;
 		select queue_revoke('rest', 'app'::text::%1$s, 'pop');
 	end;};
-my $use_objects = q{select from allow(), the_rest(); select send('1') is not null, send_all('{2}'); table next_message; table next_message;
+my $use_objects = q{select from allow(), the_rest(); select from finish(); select send('1') is not null, send_all('{2}'); table next_message; table next_message;
 	select has_queue_privilege from owners where queue = 'mine'; select pushed > 0 from backlog where queue = 'mine'};
 
 my $grants = q{
@@ -120,7 +121,7 @@ foreach my $release (QlogRelease::names())
 	is($node->safe_psql("restored_$release", $privileges), $granted, "$release: a dump has the privileges");
 	is($node->safe_psql("restored_$release", $use_objects), "t|1\n1\n2\nt\nt", "$release: and the objects of users");
 
-	$sql->('drop view backlog, owners, next_message; drop function send, send_all, allow, the_rest; drop extension qlog');
+	$sql->('drop view backlog, owners, next_message; drop function send, send_all, allow, finish, the_rest; drop extension qlog');
 	is($sql->(q{select count(*) from pg_proc where pronamespace = 'public'::regnamespace}), 0, "$release: DROP EXTENSION leaves nothing");
 }
 $standby->stop;
