@@ -14,6 +14,7 @@
 
 #include "postgres.h"
 
+/* What has come of a late answer. */
 typedef struct QlogLateAnswer
 {
 	uint64		heir;			/* the caller must answer all its messages; 0 = there is none */

@@ -44,6 +44,7 @@ typedef struct QlogLapse
 	VirtualTransactionId transaction;
 } QlogLapse;
 
+/* The ring. */
 typedef struct QlogLapses
 {
 	uint64		count;			/* of the runs that were ever added */

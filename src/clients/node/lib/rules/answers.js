@@ -3,7 +3,8 @@
 
 const { conflictDelayMs } = require('./backoff');
 const { Blameless, Reject, Snooze, StepFailed, Suspension, Unavailable } = require('./errors');
-const { isConflict, isPausedPush, isServerConflict, lacksExtension, someCause } = require('./errors');
+const { isConflict, isPausedPush, isServerConflict } = require('./errors');
+const { lacksExtension, someCause } = require('./errors');
 
 /**
  * @typedef {object} Failure

@@ -3,7 +3,8 @@
 
 const { milliseconds, toInterval } = require('../time/durations');
 const { Reject, SQLSTATE, Snooze, Suspension } = require('./errors');
-const { isConflict, isPausedPush, isServerConflict, lacksExtension, sqlstate } = require('./errors');
+const { isConflict, isPausedPush, isServerConflict } = require('./errors');
+const { lacksExtension, sqlstate } = require('./errors');
 
 /**
  * @typedef {object} RetryRules
