@@ -66,7 +66,7 @@ SELECT dedup_id, message_id = :'id' AS same FROM queue_peek('dead 3');
 SELECT queue_push('dead 3', '2', dedup_id => 'd') = :'id' AS answered;
 SELECT ready, dead FROM depth WHERE queue = 'dead 3';
 
--- Every group of the queue gets what is moved back, the group whose letter it was among them.
+-- On request, every group of the queue gets what is moved back, the group whose letter it was among them.
 SELECT queue_push('dead groups', '1') IS NOT NULL AS pushed;
 SELECT queue_subscribe('dead groups', 'g', 'oldest');
 SELECT count(*) FROM queue_pop('dead groups', consumer_group => 'g', auto_ack => true);
@@ -74,7 +74,7 @@ SELECT queue_reject(lease_id) FROM queue_pop('dead groups');
 SELECT outcome($$SELECT queue_redrive('dead groups', 'nobody')$$);
 SELECT outcome($$SELECT queue_purge_dead('dead groups', 'nobody')$$);
 SELECT queue_redrive('dead groups', 'g'), queue_purge_dead('dead groups', 'g');
-SELECT queue_redrive('dead groups', '');
+SELECT queue_redrive('dead groups', '', only_group => false);
 SELECT consumer_group, payload FROM unnest(ARRAY['', 'g']) AS consumer_group, queue_pop('dead groups', consumer_group => consumer_group);
 
 -- Neither a pause nor max_bytes hold it up.

@@ -78,4 +78,33 @@ RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$ BEGIN
 			HINT = 'Pass ''pop'' to stop the consumers while pushes go on, ''push'' to make pushes fail, or ''both''.';
 	END IF;
 	PERFORM qlog_router.queue_pause(qlog_router.nodes_of(queue), queue, side);
+
+-- A node decides what an omitted only_group or start_at means.
+
+CREATE OR REPLACE FUNCTION queue_redrive_1_1(queue text, consumer_group text DEFAULT NULL, batch int DEFAULT NULL, message_ids uuid[] DEFAULT NULL,
+                                             to_queue text DEFAULT NULL, only_group boolean DEFAULT NULL)
+RETURNS bigint LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	node int;
+	moved bigint := 0;
+BEGIN
+	PERFORM qlog_router.check_execute('@extschema@.queue_redrive(text, text, int, uuid[], text)');
+	FOREACH node IN ARRAY qlog_router.common_nodes(queue, to_queue) LOOP
+		moved := moved + CASE WHEN only_group IS NOT NULL
+			THEN (SELECT qlog_router.queue_redrive_1_1(ARRAY[node], queue, consumer_group, (batch - moved)::int, message_ids, to_queue, only_group))
+			ELSE (SELECT qlog_router.queue_redrive(ARRAY[node], queue, consumer_group, (batch - moved)::int, message_ids, to_queue)) END;
+		EXIT WHEN moved >= batch;
+	END LOOP;
+	RETURN moved;
+END $$;
+
+CREATE OR REPLACE FUNCTION queue_redrive(queue_name qlog_queue, consumer_group text DEFAULT NULL, batch bigint DEFAULT NULL::int,
+                              message_ids qlog_key[] DEFAULT NULL::uuid[], to_queue text DEFAULT NULL, only_group boolean DEFAULT NULL)
+RETURNS bigint
+RETURN queue_redrive_1_1(queue => queue_name::text, consumer_group => consumer_group, batch => batch::int,
+                         message_ids => message_ids::text[]::uuid[], to_queue => to_queue, only_group => only_group);
+
+CREATE OR REPLACE FUNCTION queue_subscribe(queue text, consumer_group text, start_at text DEFAULT NULL)
+RETURNS boolean LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$ BEGIN
+	RETURN (SELECT bool_or(r) FROM qlog_router.queue_subscribe(qlog_router.nodes_of(queue), queue, consumer_group, start_at) AS r);
 END $$;
