@@ -646,11 +646,11 @@ sub answer
 	my ($lease, $left, $some) = choose_lease($client, $queue);
 
 	return unless defined $lease && @$some;
-	my $ids = @$some == @$left ? 'null' : ids_of($queue, @$some);
-	my @named = $ids eq 'null' ? @{ $models{$queue}{leases}{$lease}{ns} } : @$some;
+	my $ids = @$some == @$left ? '' : ', ' . ids_of($queue, @$some);
+	my @named = $ids eq '' ? @{ $models{$queue}{leases}{$lease}{ns} } : @$some;
 
-	return waits($client, $function, "select $function($lease, $ids)") if locked($client, $queue, map { "message $_" } @named);
-	my $n = value($client, "select $function($lease, $ids)");
+	return waits($client, $function, "select $function($lease$ids)") if locked($client, $queue, map { "message $_" } @named);
+	my $n = value($client, "select $function($lease$ids)");
 
 	# A reject skips what its transaction has deleted.
 	my %deleted = map { $_->{n} => $_->{deletes} } @{ $client->{tx} && $as eq 'dead' ? $client->{finishes} : [] };
@@ -697,18 +697,18 @@ sub do_renew
 	return;
 }
 
-# Answers of leases that are gone, or never were, find nothing.
+# Answers of leases that are gone, or never were, find nothing. A miss would keep an open transaction from committing its pushes.
 sub do_stale
 {
 	my ($client) = @_;
 	my $lease = 1 + int rand 1000;
 
-	foreach my $function (qw(queue_ack queue_nack queue_reject))
+	foreach my $call ("queue_nack($lease)", $client->{tx} ? "queue_ack($lease, strict => false)" : ("queue_ack($lease)", "queue_reject($lease)"))
 	{
-		my $n = value($client, "select $function($lease)");
-		give_up("$function of an unknown lease answered $n") if $n != 0;
+		my $n = value($client, "select $call");
+		give_up("$call of an unknown lease answered $n") if $n != 0;
 	}
-	run($client, "select queue_ack($lease, null, strict => true)", 'QL001') unless $client->{tx};
+	run($client, "select queue_ack($lease, strict => true)", 'QL001') unless $client->{tx};
 	return;
 }
 
@@ -762,7 +762,7 @@ sub do_purge_dead
 	my $deaths = $models{$queue}{deaths}{$group};
 	my %some = map { $_ => 1 } grep { rand() < 0.3 } @$deaths;
 	my @left = grep { %some && !$some{$_} } @$deaths;
-	my $sql = "select queue_purge_dead('$name{$queue}', '$group', " . (%some ? ids_of($queue, sort keys %some) : 'null') . ')';
+	my $sql = "select queue_purge_dead('$name{$queue}', '$group'" . (%some ? ', ' . ids_of($queue, sort keys %some) : '') . ')';
 
 	return waits($client, 'purge of letters', $sql) if locked($client, $queue, %some ? (map { "letter $_ $group" } keys %some) : "letters $group");
 	await_dead();
