@@ -201,7 +201,7 @@ sub _mirror
 
 my %steps;
 
-# The options keep leases and dedup ids from expiring, however slow the machine is.
+# The options keep leases and dedup ids from expiring, however slow the machine is, and bring a message back right after a rollback.
 $steps{create_or_drop} = sub {
 	my ($self, $queue) = @_;
 
@@ -212,7 +212,7 @@ $steps{create_or_drop} = sub {
 		return;
 	}
 	$queue->{retry_limit} = 1000 + ++$self->{count};
-	_rows(qq{select queue_create('$queue->{name}', '{"retry_limit": $queue->{retry_limit}, "lease": "7 days", "dedup_window": "7 days"}');
+	_rows(qq{select queue_create('$queue->{name}', '{"retry_limit": $queue->{retry_limit}, "retry_delay": "0", "lease": "7 days", "dedup_window": "7 days"}');
 		select queue_subscribe('$queue->{name}', 'audit')});
 	$self->_push($queue);
 };

@@ -72,7 +72,7 @@ is($one->result->{rows}[0][0] . ' ' . rows($node, 'g'), '1 0', 'a delete follows
 # The slow group still has the original, and both groups have the redriven copy, which is then delayed.
 $id = push_one('g');
 $node->sql("select queue_reject(lease_id) from queue_pop('g')");
-$node->sql("select queue_redrive('g')");
+$node->sql("select queue_redrive('g', only_group => false)");
 $node->sql(later_sql('g', $id));
 is($node->sql("with gone as (delete from qlog_messages where queue = 'g' returning 1) select count(*) from gone") . ' ' . rows($node, 'g'),
 	'3 0', 'a delete does not take the original for the delayed copy');

@@ -112,6 +112,7 @@ is($node->sql("select count(*) from queue_pop('poison')"), '0', 'and is not deli
 
 # Over restarts of every kind in between; in an ordered partition, for a group, with an acknowledgement in the transaction that dies.
 $node->sql(q{select queue_create('poison 2', '{"retry_limit": 3, "auto_subscribe": true}'); select count(queue_push('poison 2', n, 'p')) from unnest(array['1', '2']) n});
+$node->retry_at_once('poison 2');
 my @betweens = ([ 'nothing', sub { } ], [ 'a shutdown', sub { $node->restart } ], [ 'an immediate shutdown', sub { $node->stop('immediate'); $node->start } ],
 	[ 'a kill', \&crash ]);
 foreach my $delivery (1 .. $spared + 4)
