@@ -78,6 +78,7 @@ RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$ BEGIN
 			HINT = 'Pass ''pop'' to stop the consumers while pushes go on, ''push'' to make pushes fail, or ''both''.';
 	END IF;
 	PERFORM qlog_router.queue_pause(qlog_router.nodes_of(queue), queue, side);
+END $$;
 
 -- A node decides what an omitted only_group or start_at means.
 
