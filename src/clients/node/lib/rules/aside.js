@@ -1,14 +1,15 @@
 // The pushes of a Producer that wait for the dedup id of an open transaction.
 //
-// They cannot wait in the server, because that would hold up the producer's only connection. So each
-// is tried again now and then. Later pushes with the same dedup id keep their places behind it.
+// They cannot wait in the server, because that would hold up the producer's only connection. So
+// each is tried again now and then. Later pushes with the same dedup id stay behind it.
 'use strict';
 
 const { sqlstate } = require('./errors');
 
 const PAUSE_MS = 100; // between two tries of a push
 
-const CONTEXT = "while waiting for another transaction's dedup id"; // The server never translates it.
+// The server never translates this text.
+const CONTEXT = "while waiting for another transaction's dedup id";
 
 /** @type {(error: unknown) => boolean} */
 const isLockTimeout = (error) => sqlstate(error) === '55P03';
