@@ -184,7 +184,7 @@ lock_check_snapshot(const QlogQueue *queue, const QlogCopy *copy, const QlogHold
 	QlogMvcc   *snapshot = qlog_mvcc_of_transaction();
 	QlogSight	sight;
 
-	/* A pop ignores the snapshot, and what it has returned is the transaction's own. */
+	/* What a pop has returned is the transaction's own, even if it is newer than the snapshot. */
 	if (snapshot == NULL || holder->lease_owner == (uint32) MyProcPid)
 		return;
 	sight = qlog_mvcc_sight(snapshot, copy->seq);
