@@ -55,7 +55,8 @@ sub call_of
 	{
 		my ($argument, $type, $default) = /^(?:INOUT )?(\w+) (\S+)(?: = (.*))?$/;
 
-		# A seek needs one target.
+		# A seek needs one target, and a pause its side.
+		$default //= q{'pop'} if $argument eq 'side';
 		push @arguments, "$argument => " . ($argument eq 'to_end' ? 'true' : $default // 'NULL') . "::$type";
 	}
 	return ($name, ($call // 'SELECT ') . "qlog.$name(" . join(', ', @arguments) . ')');

@@ -51,8 +51,15 @@ my $resolves = q{
 		when null_value_not_allowed then return true;
 	end $$;};
 
+sub accepted
+{
+	my ($release) = @_;
+
+	return -e "$folder/$release.accepted" ? grep { /^[^#]/ } split /\n/, slurp_file("$folder/$release.accepted") : ();
+}
+
 my $last = QlogHistory::last_release();
-my @accepted = -e "$folder/$last.accepted" ? grep { /^[^#]/ } split /\n/, slurp_file("$folder/$last.accepted") : ();
+my @accepted = accepted($last);
 
 is(join("\n", sort split /\n/, breaks($last, $today)), join("\n", sort grep { !/^lost / } @accepted), 'the surface has only grown');
 
@@ -87,7 +94,7 @@ foreach my $case (
 
 $node->sql('create extension qlog_jobs');
 my $jobs = $node->sql("\\set extension qlog_jobs\n" . slurp_file("$folder/surface.sql")) . "\n";
-is(breaks("qlog_jobs/$last", $jobs), '', 'the surface of qlog_jobs has only grown');
+is(join("\n", sort split /\n/, breaks("qlog_jobs/$last", $jobs)), join("\n", sort(accepted("qlog_jobs/$last"))), 'the surface of qlog_jobs has only grown');
 like(breaks("qlog_jobs/$last", $jobs =~ s/^view\tjob_flows\t.*\n//mr), qr/job_flows: it is gone/, 'the comparison finds a lost view of qlog_jobs');
 $node->stop;
 
