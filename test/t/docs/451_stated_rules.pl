@@ -52,7 +52,7 @@ foreach my $way (
 }
 
 my $purge = 'select qlog.queue_purge_dead(:q, message_ids => %s from qlog.qlog_messages where false))';
-is(states_after(sprintf($purge, '(select array_agg(message_id)'), 'commit'), 'delayed leased ready retrying', 'array_agg of no rows means all');
+like(eval { states_after(sprintf($purge, '(select array_agg(message_id)'), 'commit') } // $@, qr/"message_ids" must not be null/, 'array_agg of no rows is refused');
 is(states_after(sprintf($purge, 'array(select message_id'), 'commit'), $all, 'ARRAY(SELECT ...) of no rows means none');
 
 is(sql(q{
