@@ -30,6 +30,21 @@ sub require_platform
 	return;
 }
 
+# The release's scripts rely on two defaults that have changed: the view left out a default retry_limit, and a redrive went to all groups.
+sub _spell_out_defaults
+{
+	my ($path) = @_;
+	my $default = q{CASE WHEN options @> '{"numbered": true}' THEN '3' ELSE '12' END};
+	my $sql = slurp_file($path);
+
+	return unless $path =~ m{/(look|take)[^/]*$};
+	$sql =~ s/jsonb_each_text\(options\)/jsonb_each_text(CASE WHEN options->>'retry_limit' = $default THEN options - 'retry_limit' ELSE options END)/g;
+	$sql =~ s/queue_redrive\('dead'\)/queue_redrive('dead', only_group => false)/;
+	unlink $path;
+	append_to_file($path, $sql);
+	return;
+}
+
 # Unpacks the clusters of a release. Skips the whole test if they cannot be had.
 sub new
 {
@@ -37,6 +52,7 @@ sub new
 	my $dir = PostgreSQL::Test::Utils::tempdir;
 
 	system_or_bail('tar', '-xJf', QlogHistory::archive($release, 'clusters'), '-C', $dir);
+	_spell_out_defaults($_) foreach glob "$dir/*.sql";
 	my $lapsed = strftime("%Y-%m-%d\n", gmtime) ge slurp_file("$dir/LAPSES");
 	return bless { release => $release, dir => $dir, lapsed => $lapsed, nodes => 0 }, $class;
 }

@@ -1,4 +1,4 @@
-# A message can be popped once its transaction has committed, whatever snapshot the consumer has; order is the order of
+# A message can be popped once its transaction has committed, by a consumer whose snapshot sees that; order is the order of
 # the commits, and a transaction that has not committed holds up nobody.
 setup
 {
@@ -31,4 +31,4 @@ step c_commit  { COMMIT; }
 permutation a_begin b_begin a_push b_push c_peek b_commit c_peek a_commit c_peek
 permutation a_begin a_row a_push b_push c_peek a_commit c_rows c_peek
 permutation a_begin a_row a_push a_abort b_push c_peek
-permutation c_old a_begin a_row a_push a_commit c_rows c_pop c_commit c_rows
+permutation c_old a_begin a_row a_push a_commit c_rows c_pop c_commit c_rows c_pop
