@@ -36,9 +36,8 @@ $node->restart;
 ok(!grows_with_zeros('replicated'), 'no zeros are written while only the WAL decides commits');
 ok(grows_with_zeros('local'), 'a queue that is not replicated gets them');
 
-my $id = $node->sql(q{select queue_push('replicated', '1', delay => '1 h')});
-$node->sql("select queue_cancel('replicated', '$id')");
-ok(grows_with_zeros('replicated'), 'so does a server on which a cancellation has waited for the logs');
+$node->sql(q{select queue_push('replicated', '1', dedup_id => 'x', delay => '1 h')}) foreach 1, 2;
+ok(grows_with_zeros('replicated'), 'so does a server on which a duplicate has waited for the logs');
 
 $node->append_conf('postgresql.conf', 'max_worker_processes = 3');
 $node->restart;
