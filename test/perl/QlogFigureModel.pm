@@ -158,7 +158,7 @@ sub remove_message
 sub create
 {
 	my ($self, $name, @groups) = @_;
-	my $options = qq({"lease": "1 h", "retry_limit": $RETRY_LIMIT, "retention": "1 day", "max_bytes": "1 GB",
+	my $options = qq({"lease": "1 h", "retry_limit": $RETRY_LIMIT, "retry_delay": "0", "retention": "1 day", "max_bytes": "1 GB",
 		"retention_bytes": "1 GB", "compression_level": 0});
 	my ($time) = $self->call("select queue_create('$name', '$options')");
 	my $queue = { name => $name, created => $time, groups => {}, delayed => [], kept => [], waits => [], wakeups => 0 };
