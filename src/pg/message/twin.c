@@ -8,12 +8,16 @@
 #include "utils/acl.h"
 
 #include "pg/base/report.h"
+#include "pg/base/times.h"
 #include "pg/base/uuid.h"
 #include "pg/files/sleepers.h"
 #include "pg/log/flush.h"
+#include "pg/shared/consumers.h"
 #include "pg/shared/shmem.h"
+#include "pg/xact/job.h"
 #include "pg/xact/xact_leases.h"
 
+#include "core/delivery/lease.h"
 #include "core/state/range.h"
 
 /*
@@ -80,6 +84,31 @@ twin_copy_is_spent(const QlogCopy *copy)
 }
 
 /*
+ * Is the twin the very job that pushes, and beyond its window? Handlers and runners acknowledge only after the job's function, so
+ * a job that schedules its next run could not free its id first. A runner's job is known by the mark and by who has popped it.
+ * Takes the state lock.
+ */
+static bool
+twin_is_own_job(const QlogCopy *copy)
+{
+	bool		is_job = false;
+
+	for (const QlogHolder *holder = copy->holders; holder < copy->holders + copy->n && !is_job; holder++)
+	{
+		const QcLease *lease;
+
+		if (holder->lease == 0 || (holder->lease_owner != (uint32) MyProcPid && !OidIsValid(qlog_job_role())))
+			continue;
+		qlog_lock_state();
+		lease = qc_lease_by_id(qlog_state, holder->lease);
+		is_job = lease != NULL && !qc_options_until_done(&QC_AT(qlog_state, QcQueue, lease->queue)->options) &&
+			(lease->owner == (uint32) MyProcPid || lease->consumer == qlog_consumer_number(qlog_now()));
+		qlog_unlock_state();
+	}
+	return is_job;
+}
+
+/*
  * A twin that has just been finished was a duplicate a moment ago, so it may still count as one. But
  * the state applies a window until this transaction's change of the option has committed.
  *
@@ -94,6 +123,8 @@ qlog_twin_is_spent(uint64 queue, const QcDedupCell *twin)
 
 	if (!twin_look(queue, twin, &copy))
 		return twin_is_outlived(&copy) || qlog_stage_deletes(queue, twin->id);
+	if (twin_is_own_job(&copy))
+		return true;
 	twin_read(&copy);
 	spent = twin_copy_is_spent(&copy);
 	if (!spent || copy.only == QLOG_ALL_GROUPS)

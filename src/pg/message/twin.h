@@ -14,6 +14,7 @@
  * A QlogIsSpent: will no group get this message any more, once the transaction has committed? The
  * transaction may have answered, deleted or purged it, its time to live may be over, or it may be
  * for one group that has finished it, while no other group waits for another copy.
+ * Beyond the window, the transaction's own job counts as spent too.
  */
 extern bool qlog_twin_is_spent(uint64 queue, const QcDedupCell *twin);
 

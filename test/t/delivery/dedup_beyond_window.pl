@@ -56,6 +56,22 @@ is($node->sql(q{begin; select from queue_set('q', 'dedup_window', '0'); select }
 is($node->sql("begin; select from (select queue_ack(lease_id) @{[ pop_one('ready') ]}) a; select " . push_id('ready') . ' in (select job from jobs); rollback'),
 	'f', 'an ack frees the id for its own transaction');
 
+# A job schedules its next run before its ack.
+foreach my $case (
+	[ 'in the transaction of its pop', 'window', 'begin; POP', 2 ],
+	[ "in a runner's transaction", 'window', 'POP; begin; set local qlog.job_transaction = unguarded', 2 ],
+	[ "but not in that of another runner's job", 'window', "POP; set application_name = 'other'; begin; set local qlog.job_transaction = unguarded", 1 ],
+	[ 'nor with dedup_until done', 'done', 'begin; POP', 1 ])
+{
+	my ($where, $until, $begin, $messages) = @$case;
+
+	$node->sql("select queue_create('chain', $options), queue_set('chain', 'dedup_until', '$until')");
+	$node->sql(q{select queue_push('chain', '1', dedup_id => 'tick'); select pg_sleep(0.01)});
+	$node->sql(($begin =~ s/POP/select from queue_pop('chain')/r) . q{; select queue_push('chain', '2', dedup_id => 'tick'); commit});
+	is($node->sql(q{select count(*) from qlog_messages where queue = 'chain'}), $messages, "a running job may push its own id again, $where");
+	$node->sql(q{select queue_drop('chain')});
+}
+
 $node->sql("select queue_create('imported', $options)");
 $node->sql(q{select count(queue_import('imported', e, null)) from queue_export('q') e});
 is(known($node, 'imported'), "@held", 'an import keeps the ids');
