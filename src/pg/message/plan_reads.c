@@ -15,7 +15,7 @@
 
 /*
  * Under READ COMMITTED, a volatile function takes snapshots of its own. Under the other levels it does not, but
- * few of those in C read rows, and the ones that do are caught when their query starts (pop_sight.h).
+ * few of those in C read rows, and the ones that do are caught when their query starts (sight_errors.h).
  */
 static bool
 reads_in_function(Oid function, void *context)
