@@ -539,14 +539,14 @@ sub lock_first
 	return;
 }
 
-# `how` is delete or cancel.
+# `how` is delete or cancel. Both count as deletes.
 sub remove
 {
 	my ($self, $queue, $message, $how) = @_;
 
 	$self->call("select queue_$how('$queue->{name}', " . ($how eq 'delete' ? "array['$message->{id}'::uuid])" : "'$message->{id}')"));
 	remove_message($queue, $message);
-	$queue->{"by_$how"}++;
+	$queue->{by_delete}++;
 	return;
 }
 

@@ -746,7 +746,7 @@ test_urgency(void)
 	/* the other budgets are their own */
 	CHECK(qc_mem_alloc(mem, QC_CLASS_INDEX) != 0);
 	qc_mem_usage(mem, QC_BUDGET_INDEX, &used, &limit);
-	CHECK_U64(used, 48);
+	CHECK_U64(used, 64);
 	CHECK(limit > QC_BUDGET_UNIT - 48 && limit <= QC_BUDGET_UNIT);
 	qc_mem_usage(mem, QC_BUDGET_DEDUP, &used, &limit);
 	CHECK_U64(used, 0);

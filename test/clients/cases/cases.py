@@ -254,7 +254,7 @@ class Running(Case):
         self.at_some_pace(attempt)
 
     def test_drain(self):
-        self.new_queue(retry_delay="1 h")
+        self.new_queue(retry_delay="1 h", retry_limit=3)
         self.push([1], "insert", ["before", 3, FAIL], ["sql", f"""SELECT queue_push('{self.queue}', '{{"n": 3, "steps": [["insert"]]}}', delay => '1 day')"""])
         self.push([2], FAIL)
         with self.agent(drain=True):

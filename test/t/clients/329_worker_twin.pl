@@ -33,7 +33,7 @@ $primary->sql(q{
 	create table job (id serial, queue text, key text, kind text, pause int);
 	create table done (id int, turn serial);
 } . join '', map { qq{select queue_create('$_', '{"lease": "2 s", "retry_limit": -1, "retry_delay": "10 ms", "retry_delay_max": "50 ms"}');} } @queues);
-$primary->sql(qq{select queue_create('${_}_fragile', '{"lease": "2 s"}')}) foreach @kinds;    # Only these queues have a limit of retries.
+$primary->sql(qq{select queue_create('${_}_fragile', '{"lease": "2 s", "retry_limit": 3, "retry_delay": "0"}')}) foreach @kinds;    # Only these queues have a limit of retries.
 $primary->sql("create role worker$_ login in role current_user") foreach 3 .. 5;
 QlogWaiting::add($primary, 'shared');
 my $standby = $primary->synchronous_standby('standby');

@@ -151,7 +151,7 @@ $node->stop;
 		do $$ begin for i in 1 .. 3000 loop perform queue_push('q', json_build_object('n', i)::text); commit; end loop; end $$});
 	$other->sql('select qlog_checkpoint()');
 	$other->restart;
-	$other->poll_sql('select index_memory_used >= 3000 * 48 from qlog_stat_log');
+	$other->poll_sql('select index_memory_used >= 3000 * 64 from qlog_stat_log');
 	is($other->sql(q{begin; select count(*), min((payload->>'n')::int), max((payload->>'n')::int) from queue_pop('q', 3000); rollback}),
 		'3000|1|3000', 'and lead to their messages');
 	$other->stop;
