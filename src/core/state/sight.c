@@ -4,18 +4,20 @@
  */
 #include "core/state/sight.h"
 
+/* Note a verdict, and return true if the message may be taken. */
+static bool
+sight_allows(QcSight *sight, QcVerdict verdict)
+{
+	sight->has_missed |= verdict != QC_VERDICT_SEEN;
+	sight->is_in_doubt |= verdict == QC_VERDICT_IN_DOUBT;
+	return verdict == QC_VERDICT_SEEN || sight->takes_unseen;
+}
+
 /* Judge a record. Its seq is 0 if only the bound is known. */
 static bool
 sight_sees(QcSight *sight, uint64_t seq, uint64_t bound)
 {
-	QcVerdict	verdict;
-
-	if (bound <= sight->all_seen)
-		return true;
-	verdict = seq == 0 ? QC_VERDICT_IN_DOUBT : sight->judge(sight->context, seq);
-	sight->has_missed |= verdict != QC_VERDICT_SEEN;
-	sight->is_in_doubt |= verdict == QC_VERDICT_IN_DOUBT;
-	return verdict == QC_VERDICT_SEEN || sight->takes_unseen;
+	return bound <= sight->all_seen || sight_allows(sight, seq == 0 ? QC_VERDICT_IN_DOUBT : sight->judge(sight->context, seq));
 }
 
 uint64_t
@@ -37,4 +39,11 @@ qc_sight_count(QcState *st, QcSight *sight, const QcPartition *partition, uint64
 			entry = QC_AT(st, QcIndexEntry, entry->next);
 	}
 	return count;
+}
+
+bool
+qc_sight_sees_flight(QcState *st, QcSight *sight, const QcPartition *partition, uint64_t position, QcRef hint)
+{
+	return qc_sight_count(st, sight, partition, position, 1, hint) == 1 &&
+		sight_allows(sight, sight->judge_place(sight->context, partition->id, position));
 }

@@ -23,6 +23,7 @@ typedef struct QcSight
 {
 	uint64_t	all_seen;		/* it sees every committed entry up to this seq */
 	QcVerdict	(*judge) (void *context, uint64_t seq); /* for a later one */
+	QcVerdict	(*judge_place) (void *context, uint64_t partition, uint64_t position);	/* for its reschedules */
 	void	   *context;
 	bool		takes_unseen;	/* a miss is only noted */
 
@@ -35,5 +36,8 @@ typedef struct QcSight
 
 /* Of `count` committed positions from `first` on, return how many come before the first one that the snapshot misses. */
 extern uint64_t qc_sight_count(QcState *st, QcSight *sight, const QcPartition *partition, uint64_t first, uint64_t count, QcRef hint);
+
+/* Does the snapshot see the push of a message that is in flight, and each reschedule since? */
+extern bool qc_sight_sees_flight(QcState *st, QcSight *sight, const QcPartition *partition, uint64_t position, QcRef hint);
 
 #endif							/* QC_STATE_SIGHT_H */

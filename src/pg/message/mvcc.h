@@ -44,14 +44,15 @@ extern QlogMvcc *qlog_mvcc_of_transaction(void);
 /* Judge a settled entry. */
 extern QlogSight qlog_mvcc_sight(QlogMvcc *snapshot, uint64 seq);
 
-/* Read the rings, so that the next two functions have little left to do. They need the state lock, and do not allocate. */
+/* Read the rings, so that the next three functions have little left to do. They need the state lock, and do not allocate. */
 extern void qlog_mvcc_prepare_verdicts(QlogMvcc *snapshot);
 
 /* Return QcSight.all_seen, for this hold of the lock. */
 extern uint64 qlog_mvcc_all_seen(const QlogMvcc *snapshot);
 
-/* QcSight.judge, for the QlogMvcc at context. */
+/* QcSight.judge and QcSight.judge_place, for the QlogMvcc at context. */
 extern QcVerdict qlog_mvcc_verdict(void *context, uint64_t seq);
+extern QcVerdict qlog_mvcc_verdict_of_place(void *context, uint64_t partition, uint64_t position);
 
 /* Might a message with this id be older than the snapshot, and have lost its first record to reclaim since? */
 extern bool qlog_mvcc_may_precede(const QlogMvcc *snapshot, const uint8 *id);

@@ -5,17 +5,28 @@
 #include "pg/message/plan_reads.h"
 
 #include "access/htup_details.h"
+#include "access/table.h"
 #include "access/transam.h"
 #include "access/xact.h"
 #include "catalog/pg_language.h"
 #include "catalog/pg_proc.h"
 #include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
+#include "parser/parsetree.h"
+#include "utils/rel.h"
 #include "utils/syscache.h"
+
+/* What a search needs to know of the statement. */
+typedef struct Search
+{
+	Oid			pop;
+	List	   *range_table;
+} Search;
 
 /*
  * Under READ COMMITTED, a volatile function takes snapshots of its own. Under the other levels it does not, but
  * few of those in C read rows, and the ones that do are caught when their query starts (sight_errors.h).
+ * An aggregate always claims to be immutable.
  */
 static bool
 reads_in_function(Oid function, void *context)
@@ -28,72 +39,88 @@ reads_in_function(Oid function, void *context)
 	if (function < FirstNormalObjectId || (tuple = SearchSysCache1(PROCOID, ObjectIdGetDatum(function))) == NULL)
 		return false;
 	form = (Form_pg_proc) GETSTRUCT(tuple);
-	reads = form->provolatile == PROVOLATILE_STABLE ||
+	reads = form->provolatile == PROVOLATILE_STABLE || form->prokind == PROKIND_AGGREGATE ||
 		(form->provolatile == PROVOLATILE_VOLATILE && form->prolang != ClanguageId && IsolationUsesXactSnapshot());
 	ReleaseSysCache(tuple);
 	return reads;
 }
 
-/* The oid of the pop is at context. */
+/* The context is the Search. */
 static bool
 reads_in_expression(Node *node, void *context)
 {
-	if (node == NULL || IsA(node, Var) || IsA(node, Const) || (IsA(node, FuncExpr) && ((FuncExpr *) node)->funcid == *(Oid *) context))
+	if (node == NULL || IsA(node, Var) || IsA(node, Const) || (IsA(node, FuncExpr) && ((FuncExpr *) node)->funcid == ((Search *) context)->pop))
 		return false;
 	return check_functions_in_node(node, reads_in_function, NULL) || expression_tree_walker(node, reads_in_expression, context);
 }
 
-static bool reads_in_plan(const Plan *plan, Oid *pop);
+static bool reads_in_plan(const Plan *plan, Search *search);
 
 static bool
-reads_in_plans(const List *plans, Oid *pop)
+reads_in_plans(const List *plans, Search *search)
 {
 	ListCell   *cell;
 
 	foreach(cell, plans)
 	{
-		if (reads_in_plan(lfirst(cell), pop))
+		if (reads_in_plan(lfirst(cell), search))
 			return true;
 	}
 	return false;
 }
 
-/* Under READ COMMITTED, a write that scans nothing needs no old snapshot: its checks and triggers take new ones. */
+/* Look at the triggers and checks of a table that the statement has locked. */
 static bool
-reads_in_write(const ModifyTable *write, Oid *pop)
+reads_in_target(Oid table, Search *search)
 {
-	return IsolationUsesXactSnapshot() ||
-		reads_in_expression((Node *) list_make4(write->returningLists, write->withCheckOptionLists, write->onConflictSet, write->onConflictWhere), pop);
+	Relation	relation = table_open(table, NoLock);
+	const TupleConstr *constraints = RelationGetDescr(relation)->constr;
+	bool		reads = false;
+
+	for (int i = 0; relation->trigdesc != NULL && i < relation->trigdesc->numtriggers && !reads; i++)
+		reads = reads_in_function(relation->trigdesc->triggers[i].tgfoid, NULL);
+	for (int i = 0; constraints != NULL && i < constraints->num_check && !reads; i++)
+		reads = reads_in_expression(stringToNode(constraints->check[i].ccbin), search);
+	table_close(relation, NoLock);
+	return reads;
+}
+
+/* Under READ COMMITTED, a write that scans nothing needs no old snapshot: foreign keys and volatile triggers take new ones. */
+static bool
+reads_in_write(const ModifyTable *write, Search *search)
+{
+	return IsolationUsesXactSnapshot() || reads_in_target(rt_fetch(write->nominalRelation, search->range_table)->relid, search) ||
+		reads_in_expression((Node *) list_make4(write->returningLists, write->withCheckOptionLists, write->onConflictSet, write->onConflictWhere), search);
 }
 
 /* Look at what only this kind of node has. Any kind that is not named here counts as a scan. */
 static bool
-reads_in_own_fields(const Plan *plan, Oid *pop)
+reads_in_own_fields(const Plan *plan, Search *search)
 {
 	switch (nodeTag(plan))
 	{
 		case T_FunctionScan:
-			return reads_in_expression((Node *) ((const FunctionScan *) plan)->functions, pop);
+			return reads_in_expression((Node *) ((const FunctionScan *) plan)->functions, search);
 		case T_TableFuncScan:
-			return reads_in_expression((Node *) ((const TableFuncScan *) plan)->tablefunc, pop);
+			return reads_in_expression((Node *) ((const TableFuncScan *) plan)->tablefunc, search);
 		case T_ValuesScan:
-			return reads_in_expression((Node *) ((const ValuesScan *) plan)->values_lists, pop);
+			return reads_in_expression((Node *) ((const ValuesScan *) plan)->values_lists, search);
 		case T_Result:
-			return reads_in_expression(((const Result *) plan)->resconstantqual, pop);
+			return reads_in_expression(((const Result *) plan)->resconstantqual, search);
 		case T_SubqueryScan:
-			return reads_in_plan(((const SubqueryScan *) plan)->subplan, pop);
+			return reads_in_plan(((const SubqueryScan *) plan)->subplan, search);
 		case T_Append:
-			return reads_in_plans(((const Append *) plan)->appendplans, pop);
+			return reads_in_plans(((const Append *) plan)->appendplans, search);
 		case T_MergeAppend:
-			return reads_in_plans(((const MergeAppend *) plan)->mergeplans, pop);
+			return reads_in_plans(((const MergeAppend *) plan)->mergeplans, search);
 		case T_NestLoop:
-			return reads_in_expression((Node *) ((const Join *) plan)->joinqual, pop);
+			return reads_in_expression((Node *) ((const Join *) plan)->joinqual, search);
 		case T_HashJoin:
-			return reads_in_expression((Node *) list_make2(((const Join *) plan)->joinqual, ((const HashJoin *) plan)->hashclauses), pop);
+			return reads_in_expression((Node *) list_make2(((const Join *) plan)->joinqual, ((const HashJoin *) plan)->hashclauses), search);
 		case T_MergeJoin:
-			return reads_in_expression((Node *) list_make2(((const Join *) plan)->joinqual, ((const MergeJoin *) plan)->mergeclauses), pop);
+			return reads_in_expression((Node *) list_make2(((const Join *) plan)->joinqual, ((const MergeJoin *) plan)->mergeclauses), search);
 		case T_ModifyTable:
-			return reads_in_write((const ModifyTable *) plan, pop);
+			return reads_in_write((const ModifyTable *) plan, search);
 		case T_Agg:
 		case T_CteScan:
 		case T_Group:
@@ -116,20 +143,22 @@ reads_in_own_fields(const Plan *plan, Oid *pop)
 }
 
 static bool
-reads_in_plan(const Plan *plan, Oid *pop)
+reads_in_plan(const Plan *plan, Search *search)
 {
 	if (plan == NULL)
 		return false;
 	check_stack_depth();
-	return reads_in_own_fields(plan, pop) || reads_in_expression((Node *) plan->targetlist, pop) || reads_in_expression((Node *) plan->qual, pop) ||
-		reads_in_plan(plan->lefttree, pop) || reads_in_plan(plan->righttree, pop);
+	return reads_in_own_fields(plan, search) || reads_in_expression((Node *) plan->targetlist, search) || reads_in_expression((Node *) plan->qual, search) ||
+		reads_in_plan(plan->lefttree, search) || reads_in_plan(plan->righttree, search);
 }
 
 bool
 qlog_plan_reads_rows(const PlannedStmt *statement, Oid pop)
 {
+	Search		search = {pop, statement->rtable};
+
 	/* The usual plan depends on no relation, and on no function that is not built in but the pop. */
 	if (statement->relationOids == NIL && list_length(statement->invalItems) <= (OidIsValid(pop) ? 1 : 0))
 		return false;
-	return reads_in_plan(statement->planTree, &pop) || reads_in_plans(statement->subplans, &pop);
+	return reads_in_plan(statement->planTree, &search) || reads_in_plans(statement->subplans, &search);
 }

@@ -109,6 +109,29 @@ twin_is_own_job(const QlogCopy *copy)
 }
 
 /*
+ * Beyond the window, leave out a default group that has never finished a message while there are other groups. An application
+ * that reads only named groups would otherwise never get the id back. Takes the state lock, shared.
+ */
+static void
+twin_forget_unread_default(QlogCopy *copy)
+{
+	const QlogHolder *holder = copy->ngroups > 1 ? qlog_copy_holder(copy, QC_DEFAULT_GROUP) : NULL;
+	const QcQueue *queue;
+	const QcGroup *group;
+	bool		is_unread;
+
+	if (holder == NULL || holder->group != QC_DEFAULT_GROUP || holder->state != QLOG_STATE_READY)
+		return;
+	qlog_lock_state_shared();
+	queue = qc_queue_by_id(qlog_state, copy->queue);
+	group = queue == NULL ? NULL : qc_group_by_id(qlog_state, queue, QC_DEFAULT_GROUP);
+	is_unread = group != NULL && group->acked == 0 && group->nflights == 0 && !qc_options_until_done(&queue->options);
+	qlog_unlock_state();
+	if (is_unread)
+		copy->holders[holder - copy->holders] = copy->holders[--copy->n];
+}
+
+/*
  * A twin that has just been finished was a duplicate a moment ago, so it may still count as one. But
  * the state applies a window until this transaction's change of the option has committed.
  *
@@ -126,6 +149,8 @@ qlog_twin_is_spent(uint64 queue, const QcDedupCell *twin)
 	if (twin_is_own_job(&copy))
 		return true;
 	twin_read(&copy);
+	if (copy.only == QLOG_ALL_GROUPS)
+		twin_forget_unread_default(&copy);
 	spent = twin_copy_is_spent(&copy);
 	if (!spent || copy.only == QLOG_ALL_GROUPS)
 		return spent;

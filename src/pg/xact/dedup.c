@@ -226,6 +226,29 @@ dedup_await(QlogDedup *dedup, Look *look)
 	error_context_stack = context.previous;
 }
 
+/*
+ * If another transaction has locked the twin, wait for it and return true, because it may be deleting the twin. The
+ * caller holds the state lock exclusively, which is released meanwhile.
+ */
+static bool
+dedup_await_locker(const QcDedupTwin *twin)
+{
+	const QcClaim *claim = qlog_state->claims == 0 ? NULL : qc_claim_find(qlog_state, twin->cell.partition, twin->cell.position, 1);
+	ErrorContextCallback context = {.previous = error_context_stack, .callback = dedup_describe_wait};
+	QcClaimant	locker;
+
+	if (claim == NULL || qlog_claim_is_mine(claim))
+		return false;
+	locker = claim->owner;
+	qlog_unlock_state();
+	error_context_stack = &context;
+	qlog_claimant_await_answering(locker, NULL, 0);
+	CHECK_FOR_INTERRUPTS();
+	error_context_stack = context.previous;
+	qlog_lock_state();
+	return true;
+}
+
 /* ---- the push ---- */
 
 /* Claim a key for the push with this number. Returns false if there is no room. The caller holds the state lock exclusively. */
@@ -261,6 +284,8 @@ dedup_decide(QlogDedup *dedup, QlogIsSpent is_spent, Look *look)
 		qlog_stage.reuses_ids |= twin->met_void && twin->verdict == QC_DEDUP_VOID;
 		if (decided && twin->verdict != QC_DEDUP_TAKEN)
 			return;
+		if (decided && dedup_await_locker(twin))
+			continue;
 		if (decided && !may_end && (!dedup_lingers(dedup, twin) || memcmp(twin->cell.id, unspent, QC_ID_SIZE) == 0))
 			return;
 		qlog_unlock_state();

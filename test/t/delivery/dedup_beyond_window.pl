@@ -56,6 +56,15 @@ is($node->sql(q{begin; select from queue_set('q', 'dedup_window', '0'); select }
 is($node->sql("begin; select from (select queue_ack(lease_id) @{[ pop_one('ready') ]}) a; select " . push_id('ready') . ' in (select job from jobs); rollback'),
 	'f', 'an ack frees the id for its own transaction');
 
+$node->sql("select queue_create('named', $options), queue_subscribe('named', 'reader')");
+my $push_named = q{select pg_sleep(0.01); select queue_push('named', '1', dedup_id => 'x')};
+my $take_named = q{select count(*) from queue_pop('named', 9, consumer_group => 'reader', auto_ack => true)};
+
+$node->sql($push_named) foreach 1, 2;
+is($node->sql($take_named), 1, 'a named group holds the id');
+$node->sql($push_named);
+is($node->sql($take_named), 1, 'but a default group that nobody reads does not');
+
 # A job schedules its next run before its ack.
 foreach my $case (
 	[ 'in the transaction of its pop', 'window', 'begin; POP', 2 ],

@@ -34,6 +34,20 @@ is($node->sql(q{select count(*) - count(distinct dedup_id) from qlog_messages}),
 is($node->sql($claims), 0, 'no claim is left');
 
 my ($bulk, $other) = @sessions;
+
+foreach my $case ([ 'commit', 2 ], [ 'rollback', 1 ])
+{
+	my ($ending, $left) = @$case;
+	my $first = $bulk->value("select queue_push('$ending', '1', dedup_id => 'x', delay => '1 h')");
+
+	$bulk->value("begin; select queue_cancel('$ending', '$first')");
+	$other->send_query("select queue_push('$ending', '2', dedup_id => 'x')");
+	$node->poll_wait_event('virtualxid');
+	$bulk->value($ending);
+	$other->result;
+	is($node->sql("select payload from qlog_messages where queue = '$ending'"), $left, "a push waits for the $ending of its twin's cancel");
+}
+
 my $push_all = q{select count(queue_push('bulk', '1', dedup_id => n::text)) from generate_series(1, 20000) n};
 
 $bulk->value("begin; $push_all");

@@ -18,7 +18,17 @@ $node->sql(<<~'SQL');
 	create table orders (id int);
 	create table copies (payload json);
 	create function orders_seen() returns bigint language plpgsql stable as $$ begin return count(*) from orders; end $$;
-	create function orders_now() returns bigint language plpgsql as $$ begin return count(*) from orders; end $$
+	create function orders_now() returns bigint language plpgsql as $$ begin return count(*) from orders; end $$;
+	create function see() returns trigger language plpgsql stable as $$ begin perform from orders; return new; end $$;
+	create table watched (payload json);
+	create trigger see before insert on watched for each row execute function see();
+	create table checked (payload json check (orders_seen() > 0));
+	create procedure work(queue text) language plpgsql as $$ declare job record; begin
+	  for round in 1 .. 2 loop
+	    for job in select * from queue_pop(queue, wait => '5 s', auto_ack => true) loop insert into copies values ('"worked"'); end loop;
+	    commit;
+	  end loop;
+	end $$
 	SQL
 
 sub expand { return $_[0] =~ s/QUEUE/'$q'/gr }
@@ -107,6 +117,21 @@ elsewhere('insert into orders values (1); select queue_redrive(QUEUE)');
 is(take(), '', 'a redrive counts as a push');
 is(take_anew(), '1', 'which the next transaction sees');
 
+foreach my $level ('read committed', 'repeatable read')
+{
+	fresh();
+
+	my $id = order(1);
+
+	elsewhere(q{select queue_release(lease_id, delay => '1 h') from queue_pop(QUEUE)});
+	run("begin isolation level $level");
+	$worker->send_query(expand(q{select payload, (select count(*) from orders) from queue_pop(QUEUE, wait => '5 s')}));
+	waiters(1);
+	elsewhere("insert into orders values (1); select queue_reschedule(QUEUE, '{$id}', now())");
+	is(column($worker->result), '', "$level: so does a reschedule");
+	is(take_anew(), '1', 'which the next snapshot sees');
+}
+
 fresh();
 snapshot();
 $worker->send_query(expand(q{select payload from queue_pop(QUEUE, wait => '5 s')}));
@@ -142,6 +167,8 @@ foreach my $case (
 	[ 'insert into copies select payload from POP returning payload', 1, 0 ],
 	[ 'select payload, orders_now() from POP', 1, 0 ],
 	[ 'begin; select payload from POP', 1, 0 ],
+	[ 'insert into watched select payload from POP returning payload', 0, 0 ],
+	[ 'insert into checked select payload from POP returning payload', 0, 0 ],
 	[ 'select payload, orders_seen() from POP', 0, 0 ],
 	[ 'select payload, (select count(*) from orders) from POP', 0, 0 ],
 	[ 'with m as (select * from POP), u as (update orders set id = id where id = -1) select payload from m', 0, 0 ])
@@ -156,6 +183,9 @@ foreach my $case (
 		is(take_anew(), $gets ? '' : '1', $gets ? 'the message is taken' : 'the next call gets it');
 	}
 }
+
+is(woken('repeatable read', 'call work(QUEUE)') . run(q{select count(*) from copies where payload::text = '"worked"'}), '1',
+	"a procedure's loop gets the message after its COMMIT");
 
 # The server cannot know that the pop's transaction will go on.
 foreach my $case ([ 'select count(*) from orders', '40001', '1' ], [ 'select 2', '1 2', '' ])

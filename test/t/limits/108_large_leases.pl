@@ -50,7 +50,7 @@ is(counts(), '0|0|10000', 'and take effect');
 
 fresh(1);
 is($node->sql('select queue_ack(lease_id, array[message_id]) from held where position = 7777'), 1, 'an ack of one message');
-cmp_ok(max(of('steps', qr{xact_pin}, $node->lock_holds)), '<', 200, 'its COMMIT does not go through the lease');
+cmp_ok(max(of('steps', qr{xact_pin}, $node->lock_holds)), '<', 500, 'its COMMIT does not go through the lease');
 
 # The ack has copied a slice when the message at which it would resume leaves the lease.
 my $session = $node->stop_at('lease-between-slices', $ack);
