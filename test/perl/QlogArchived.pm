@@ -87,7 +87,7 @@ sub dump_file
 }
 
 # node(CLUSTER, LINE...): a stopped server with a copy of the cluster, and these lines in its configuration.
-# Retention waits, so that the output does not depend on how long the server has run.
+# Retention and the upkeep of jobs wait, so that the output does not depend on how long the server has run.
 sub node
 {
 	my ($self, $cluster, @conf) = @_;
@@ -98,7 +98,7 @@ sub node
 	system_or_bail('chmod', '-R', 'go=', $node->data_dir);
 	$node->append_conf('postgresql.conf',
 		join "\n", 'port = ' . $node->port, "unix_socket_directories = '" . $node->host . "'", 'fsync = off',
-		"qlog.retention_naptime = '1d'", @conf);
+		"qlog.retention_naptime = '1d'", 'qlog.max_handler_workers = 0', @conf);
 	return $node;
 }
 
