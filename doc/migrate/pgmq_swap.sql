@@ -79,7 +79,14 @@ BEGIN
                            pg_get_serial_sequence(queue.relation, 'msg_id')) USING queue.name;
         END IF;
         EXECUTE format('INSERT INTO old_messages SELECT DISTINCT ON (msg_id) $1, msg_id, read_ct, enqueued_at, last_read_at, vt, message, headers
-                        FROM %s', CASE WHEN queue.on_qlog THEN 'pgmq._messages($1)' ELSE queue.relation END) USING queue.name;
+                        FROM %s', queue.relation) USING queue.name;
+
+        -- The table shows a running job that has been replaced, which must not come back. An export does not.
+        IF queue.on_qlog THEN
+            EXECUTE format('DELETE FROM old_messages WHERE name = $1 AND vt > now() AND NOT EXISTS (
+                                SELECT FROM %s.queue_export($1) WHERE (''x'' || right(message_id::text, 12))::bit(48)::bigint = msg_id)',
+                           (SELECT extnamespace::regnamespace FROM pg_extension WHERE extname = 'qlog')) USING queue.name;
+        END IF;
     END LOOP;
 END $$;
 CREATE INDEX ON old_messages (name, msg_id);

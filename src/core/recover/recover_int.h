@@ -319,6 +319,10 @@ typedef struct QcRecovery
 	uint64_t   *pinned;			/* the partitions of the current entry (resident.c) */
 	uint32_t	npinned;
 	uint32_t	cap_pinned;
+	uint64_t   *passed;			/* broken entries of other databases, which a private replay passes
+								 * over; ascending */
+	uint32_t	npassed;
+	uint32_t	cap_passed;
 } QcRecovery;
 
 /* Take or release the state lock, if a follower shares the state. */

@@ -1,6 +1,9 @@
 /*
  * row_format.h
- *		The columns and the words of _qlog_dump_messages.backlog. doc/format.md describes this frozen format.
+ *		The columns and the words of a dump's rows. doc/format.md describes this frozen format.
+ *
+ * The columns of qlog_dumped_messages are all text, so that a dump need not parse what the library has just formatted.
+ * _qlog_dump_messages.backlog, the table of earlier releases, has the same columns with their proper types.
  */
 #ifndef QLOG_DUMP_MESSAGES_ROW_FORMAT_H
 #define QLOG_DUMP_MESSAGES_ROW_FORMAT_H
@@ -9,7 +12,6 @@
 
 #include "access/tupdesc.h"
 
-#define QLOG_DUMP_TABLE		"backlog"
 #define QLOG_DUMP_VERSION	1
 
 /* The columns, in their order. */
@@ -33,8 +35,11 @@ typedef enum QlogDumpColumn
 	QLOG_DUMP_COLUMNS
 } QlogDumpColumn;
 
-/* Are these exactly the columns above, with their types? */
-extern bool qlog_dump_has_columns(TupleDesc columns);
+/* Are these exactly the columns above, all as text or else with their proper types? */
+extern bool qlog_dump_has_columns(TupleDesc columns, bool as_text);
+
+/* Return the columns with their proper types, in the current memory context. */
+extern TupleDesc qlog_dump_typed_columns(void);
 
 /* Return the word for a cause of failure (QC_DEAD_*), or NULL for 0. The reverse returns 0 for an unknown word. */
 extern const char *qlog_dump_failure_word(uint8 cause);

@@ -9,6 +9,7 @@
 #include "fmgr.h"
 
 PG_FUNCTION_INFO_V1(pgmq_count_left);
+PG_FUNCTION_INFO_V1(pgmq_messages);
 PG_FUNCTION_INFO_V1(qlog_router_name_routines);
 
 Datum
@@ -20,6 +21,13 @@ pgmq_count_left(PG_FUNCTION_ARGS)
 			 errmsg("the extension \"pgmq\" is outdated"),
 			 errhint("As a superuser, run ALTER EXTENSION pgmq UPDATE.")));
 	pg_unreachable();
+}
+
+/* pg_dump calls this for each queue. */
+Datum
+pgmq_messages(PG_FUNCTION_ARGS)
+{
+	return pgmq_count_left(fcinfo);
 }
 
 /* This event trigger fires on ALTER EXTENSION too, so an error would prevent the update that drops it. */

@@ -467,15 +467,6 @@ pgmq_last_number(PG_FUNCTION_ARGS)
 	PG_RETURN_INT64((int64) qlog_number_last(&queue.queue));
 }
 
-void
-qlog_pgmq_warn_of_gaps(const PgmqQueue *queue)
-{
-	ereport(WARNING,
-			(errmsg("the dump may lack messages of queue \"%s\" that were finished while it was taken", queue->name.text),
-			 errdetail("The dumped tables are older, so they lack the archived rows and the results of these messages too."),
-			 errhint("Stop the queue's consumers and dump again, or use pg_basebackup.")));
-}
-
 Datum
 pgmq_set_number(PG_FUNCTION_ARGS)
 {
@@ -485,8 +476,12 @@ pgmq_set_number(PG_FUNCTION_ARGS)
 	qlog_pgmq_open(fcinfo, ACL_SELECT, &queue);
 	send_check_owner(&queue);
 	qlog_require(fcinfo, 1, "last_id");
-	if (PG_GETARG_INT64(1) == PGMQ_DUMP_HAS_GAPS)
-		qlog_pgmq_warn_of_gaps(&queue);
+
+	/* Dumps of earlier releases have this in the place of the last id. */
+	if (PG_GETARG_INT64(1) == PG_INT64_MIN)
+		ereport(WARNING,
+				(errmsg("the dump may lack messages of queue \"%s\" that were finished while it was taken", queue.name.text),
+				 errdetail("The dumped tables are older, so they lack the archived rows and the results of these messages too.")));
 	if (PG_GETARG_INT64(1) > 0)
 		qlog_number_raise(&queue.queue, (uint64) PG_GETARG_INT64(1));
 	PG_RETURN_VOID();

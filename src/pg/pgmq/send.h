@@ -14,8 +14,4 @@
  */
 extern void qlog_pgmq_insert(const PgmqQueue *queue, PgmqRecord *row);
 
-/* Warn that the dump of a queue lacks messages. A dump says so by a row with this in the place of the last id. */
-#define PGMQ_DUMP_HAS_GAPS PG_INT64_MIN
-extern void qlog_pgmq_warn_of_gaps(const PgmqQueue *queue);
-
 #endif							/* QLOG_PGMQ_SEND_H */

@@ -11,6 +11,7 @@
 #include "utils/timestamp.h"
 
 #include "pg/catalog/lookup.h"
+#include "pg/catalog/record.h"
 #include "pg/message/finish.h"
 #include "pg/message/lease.h"
 #include "pg/message/run.h"
@@ -93,6 +94,7 @@ queue_delete(PG_FUNCTION_ARGS)
 	qlog_enter("queue_delete()");
 	qlog_jobs_run_note_write();
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
+	qlog_refuse_while_restored(qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE)));
 	return delete_by_ids(fcinfo, QLOG_DELETE);
 }
 
@@ -103,5 +105,6 @@ queue_reschedule(PG_FUNCTION_ARGS)
 	qlog_jobs_run_note_write();
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	qlog_require(fcinfo, ARG_AT, "at");
+	qlog_refuse_while_restored(qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE)));
 	return delete_by_ids(fcinfo, qlog_finish_due(PG_GETARG_TIMESTAMPTZ(ARG_AT), "at"));
 }
