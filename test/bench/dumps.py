@@ -1,4 +1,4 @@
-"""pg_dump and its restore with qlog_dump_messages, beside a table with the same payloads."""
+"""pg_dump and its restore of a queue, beside a table with the same payloads."""
 import statistics
 import time
 from pathlib import Path
@@ -38,7 +38,7 @@ def measure_side(fill: str) -> dict[str, float]:
     dump = ["pg_dump", "original", "--file", DUMP]
     firsts = range(0, LARGEST, POOL)
     psql("CREATE DATABASE original")
-    install("qlog_dump_messages", "original")
+    install("qlog", "original")
     psql(f"{TABLE}; {''.join(fill.format(first=first) for first in firsts)} DROP TABLE pool; VACUUM; CHECKPOINT", "original")
     figures = {
         "dump s": statistics.median(seconds_of(*dump) for _ in range(REPS)),

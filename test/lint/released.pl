@@ -35,7 +35,7 @@ rule('each released script is installed with its recorded checksum', grep { !is_
 # A script is open to changes only while the unreleased section of the changelog names the version that it leads to.
 # A patch release opens none.
 my ($unreleased) = text_of('doc/changelog.md') =~ /^(## \S+\.0 \(unreleased\).*?)^## /ms;
-my @released = grep { my ($version) = /--([\d.]+)\.sql$/; ($unreleased // '') !~ /(?<![\d.])\Q$version\E(?:\.0)?(?!\.?\d)/ } sort keys %path_of;
+my @released = grep { my ($version) = /--([\d.]+(?:-\d+)?)\.sql$/; ($unreleased // '') !~ /(?<![\d.])\Q$version\E(?:\.0)?(?!\.?\d)/ } sort keys %path_of;
 
 rule("$LIST has each released script", grep { !$sum_of{$_} } @released);
 

@@ -111,8 +111,8 @@ rule('no unbounded or blocking libc call',
 # A handler's batch ends before the cache is full. The subtransactions of a tick and of reading a timetable get no id.
 rule('no subtransaction of our own, which would fill the cache of those of PostgreSQL',
 	matches(qr/\b(BeginInternalSubTransaction)\s*\(/, [ except(\@pg, 'update_locks.c', 'call.c', 'due.c', 'timetable.c') ]));
-rule('no SQL is run from C, except in an import, a restore, an installation or update of an extension, the checks for operators, and for handlers, schedules and Citus',
-	matches(qr/\b(SPI_exec\w*)\s*\(/, [ except(\@pg, 'import.c', 'dump.c', 'admission.c', 'utility.c', 'update_locks.c', 'owners.c', 'job_findings.c', 'tasks.c', 'leftovers.c', 'jobs_upkeep.c', 'two_phase.c', 'citus_setup.c') ]));
+rule('no SQL is run from C, except in an import, a dump, a restore, an installation or update of an extension, the checks for operators, and for handlers, schedules and Citus',
+	matches(qr/\b(SPI_exec\w*)\s*\(/, [ except(\@pg, 'import.c', 'dump.c', 'admission.c', 'carrier.c', 'jobs_tables.c', 'utility.c', 'update_locks.c', 'owners.c', 'job_findings.c', 'tasks.c', 'leftovers.c', 'jobs_upkeep.c', 'two_phase.c', 'citus_setup.c') ]));
 
 # PostgreSQL 15 passes the extra data of a setting to free(), so compat.h must take it from malloc().
 rule('no libc allocation in src/pg',

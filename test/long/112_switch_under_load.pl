@@ -10,7 +10,7 @@ use QlogNode;
 use Test::More;
 
 my $x = QlogLine::primary('x', 'qlog.segment_size = 1', 'qlog.preallocate = 0', 'qlog.compression_level = 0', 'qlog.retention_naptime = 20',
-	'qlog.reclaim_naptime = 20', 'qlog.checkpoint_timeout = 50', 'qlog.snapshot_interval = 0', 'log_statement = none');
+	'qlog.reclaim_naptime = 20', 'qlog.checkpoint_timeout = 50', 'qlog.debug_snapshots = off', 'log_statement = none');
 my $y = QlogLine::standby('y', $x);
 
 $x->sql(q{

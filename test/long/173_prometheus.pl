@@ -154,7 +154,6 @@ my @cases = (
 	'' => { finding('lock_held', 'info'), finding('behind'), finding('no_consumer') },
 	'' => { server_up => '0x70', server_standby => '1x70', finding('paused'), %half_fail },
 	QlogServerFinding => { server_up => '0x70', server_standby => '1x70', finding('standby_lacks_queues', 'critical') },
-	QlogDumpIncomplete => { server_up => '0x70', server_standby => '1x70', finding('dump_incomplete') },
 	QlogDeliveriesFailing => { %half_fail, finding('many_retries') },
 	QlogDeliveriesFailing => { queue_nacked_total => '0+50x70' },
 	QlogDeliveriesFailing => { group_redelivered_total => '0+50x70' },

@@ -61,7 +61,7 @@ sub dumps_messages_ok
 {
 	my ($container, $image) = @_;
 
-	sql('shop', 'CREATE EXTENSION qlog_dump_messages', q{SELECT qlog.queue_push('dumped', '1')});
+	sql('shop', q{SELECT qlog.queue_push('dumped', '1')});
 	my $dump = $container->run('pg_dump', "host=127.0.0.1 user=postgres password=$client{PGPASSWORD} dbname=shop");
 	return like($dump, qr/^message\tdumped\t/m, "pg_dump carries a message in $image");
 }

@@ -56,7 +56,7 @@ sub try_server
 	put('more.conf', "shared_preload_libraries = qlog\nqlog.disk_high_pct = 100\nlisten_addresses = ''\n"
 		  . "unix_socket_directories = '$home'\n$conf");
 	as_user(qq{rm -rf "\$PGDATA"; initdb -N -A trust; cat $home/more.conf >>"\$PGDATA/postgresql.conf"; $start start});
-	as_user(q{psql -Xc "create extension qlog_jobs cascade; create extension qlog_dump_messages; select queue_push('q', '7')"});
+	as_user(q{psql -Xc "create extension qlog_jobs cascade; select queue_push('q', '7')"});
 	as_user("$start -m immediate restart; createdb copy; pg_dump | psql -Xq -v ON_ERROR_STOP=1 copy");
 	as_user(q{psql -X copy -c "select qlog_finish_move()" -c "select job_ack(lease_id, message_id, payload) from queue_pop('q')"});
 	is(as_user(q{psql -XAt copy -c "select result from job_outcomes"}), 7, 'a job outlives a crash and a dump');

@@ -26,7 +26,7 @@ sub task_ok
 foreach my $database (qw(shop live))
 {
 	page_database($node, $database);
-	$node->safe_psql($database, 'create extension qlog_jobs schema qlog; create extension pgmq; create extension qlog_dump_messages');
+	$node->safe_psql($database, 'create extension qlog_jobs schema qlog; create extension pgmq');
 }
 $node->sql('create database empty');
 $node->safe_psql('shop', 'set role app; create table purchases (id bigserial primary key)');
@@ -35,7 +35,7 @@ task_ok('db:schema:load', 'empty', $superuser);
 
 # In an existing database, db:prepare of Rails 6.1 only migrates.
 task_ok($ENV{QLOG_RUBY} ? 'db:prepare' : 'db:schema:load', 'live', 'app');
-my $tables = 'purchases, pgmq.meta, qlog.qlog_queues, _qlog_jobs.steps, _qlog_dump_messages.backlog';
+my $tables = 'purchases, pgmq.meta, qlog.qlog_queues, _qlog_jobs.steps, qlog.qlog_dumped_messages';
 is($node->safe_psql($_, "select count(*) from $tables"), 0, "$_ has the table and the extensions") foreach qw(empty live);
 $node->stop;
 

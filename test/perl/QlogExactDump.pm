@@ -1,4 +1,4 @@
-# Dumps with the extension qlog_dump_messages: making them, editing their rows, restoring them, and comparing the result.
+# Dumps with their messages: making them, editing their rows, restoring them, and comparing the result.
 
 package QlogExactDump;
 
@@ -10,7 +10,10 @@ use IPC::Run ();
 use PostgreSQL::Test::Utils;
 use QlogWire;
 
-our @EXPORT = qw(run_tool session_of new_database fill_states contents_of rows_of copy_of begin_dump read_dump findings_of);
+our @EXPORT = qw(run_tool session_of new_database fill_states contents_of rows_of copy_of begin_dump read_dump
+  foreign_rows old_dump WITHOUT_MESSAGES);
+
+use constant WITHOUT_MESSAGES => '--exclude-table-data=*.qlog_dumped_messages';
 
 my @COLUMNS = qw(kind queue ordinal message_id partition state groups pushed_at deliver_at expires_at dedup_id headers
   payload payload_bytes details);
@@ -63,13 +66,13 @@ sub session_of
 	return QlogWire->new(host => $node->host, port => $node->port, dbname => $database, user => $role);
 }
 
-# Creates a database with both extensions.
+# Creates a database with the extension.
 sub new_database
 {
 	my ($node, $name) = @_;
 
 	$node->sql("create database $name");
-	$node->safe_psql($name, 'create extension qlog_dump_messages cascade');
+	$node->safe_psql($name, 'create extension qlog');
 	return $name;
 }
 
@@ -100,7 +103,7 @@ sub contents_of
 sub rows_of
 {
 	my ($dump) = @_;
-	my ($lines) = $dump =~ /^COPY _qlog_dump_messages\.backlog .*?\n(.*?)^\\\.$/ms or die "the dump has no table of messages\n";
+	my ($lines) = $dump =~ /^COPY (?:public|qlog)\.qlog_dumped_messages .*?\n(.*?)^\\\.$/ms or die "the dump has no table of messages\n";
 	my @rows;
 
 	foreach my $line (split /\n/, $lines)
@@ -118,7 +121,7 @@ sub copy_of
 {
 	my @lines = map { join "\t", @{$_}{@COLUMNS} } @_;
 
-	return join "\n", 'COPY _qlog_dump_messages.backlog FROM stdin;', @lines, "\\.\n";
+	return join "\n", 'COPY qlog_dumped_messages FROM stdin;', @lines, "\\.\n";
 }
 
 # Returns a session that has begun as pg_dump begins. With the name of a snapshot, it is a worker of pg_dump --jobs.
@@ -131,7 +134,7 @@ sub begin_dump
 		q{select pg_catalog.set_config('search_path', '', false)},
 		'set synchronize_seqscans = off',
 		'begin',
-		'set transaction isolation level repeatable read, read only',
+		'SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY',
 		$options{snapshot} ? "set transaction snapshot '$options{snapshot}'" : 'select 1')
 	{
 		my $result = $session->query($statement);
@@ -141,26 +144,39 @@ sub begin_dump
 	return $session;
 }
 
-# Reads the messages in such a session. Returns their number, or else the causes of the gaps.
+# Reads the messages in such a session, through the filter of their table. Returns their number, or else the detail of the error.
 sub read_dump
 {
 	my ($session) = @_;
-	my $result = $session->query(
-		q{select coalesce(string_agg(distinct details ->> 'cause', ' '), (count(*) filter (where kind = 'message'))::text)
-		  from _qlog_dump_messages.dump()});
+	my $source = $session->query(
+		q{select format('%s %s', id::regclass, filter) from pg_extension, unnest(extconfig, extcondition) as config (id, filter)
+		  where extname = 'qlog' and id::regclass::text ~ 'qlog_dumped_messages'})->{rows}[0][0];
+	my $result = $session->query("select count(*) filter (where kind = 'message') from (select * from $source) as dumped");
 
-	return $result->{message} // $result->{rows}[0][0];
+	return $result->{fields}{D} // $result->{message} // $result->{rows}[0][0];
 }
 
-# Returns the findings of qlog_health about dumps and restores, each with its queue.
-sub findings_of
+# Releases up to 1.11 could dump messages through a table on the server queue_copy. Returns such a part of a dump, for psql.
+sub foreign_rows
 {
-	my ($node, $database) = @_;
+	my ($node, $database, $table) = @_;
+	my $columns = $node->safe_psql($database,
+		"select string_agg(quote_ident(attname), ', ' order by attnum) from pg_attribute
+		 where attrelid = 'public.$table'::regclass and attnum > 0 and not attisdropped and attgenerated = ''");
+	my $read = run_tool($node, qw(psql -Xq -d), $database, '-c', 'set row_security = off', '-c', "copy (select $columns from public.$table) to stdout");
 
-	return $node->safe_psql(
-		$database,
-		q{select string_agg(concat_ws(' ', finding, queue), ', ' order by finding, queue)
-		  from qlog_health where finding like '%\_incomplete'});
+	die $read->{errors} if $read->{status};
+	return "SET check_function_bodies = false;\nSELECT pg_catalog.set_config('search_path', '', false);\n"
+	  . "COPY public.$table ($columns) FROM stdin;\n$read->{output}\\.\n";
+}
+
+# Returns a whole plain dump that has the messages only in these foreign tables.
+sub old_dump
+{
+	my ($node, $database, @tables) = @_;
+
+	return join '', run_tool($node, 'pg_dump', WITHOUT_MESSAGES, $database)->{output},
+	  map { foreign_rows($node, $database, $_) =~ s/\A.*\n.*\n//r } @tables;
 }
 
 1;

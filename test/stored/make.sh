@@ -150,7 +150,7 @@ store_clean() {
   keep primary clean postgres
   start primary
   await primary postgres "delayed = 0 FROM qlog_stat_queues WHERE queue = 'last words'"
-  setting 'qlog.snapshot_interval = 0'
+  setting 'qlog.snapshot_interval = 1d'
   setting "qlog.checkpoint_timeout = '1h'"
 }
 
@@ -249,7 +249,7 @@ record_dump() {
   as_user cp -r "$out/flat-clean/data" "$work/copy/data"
   chmod -R go= "$work/copy/data"
   start copy
-  as_user pg_dump -h "$work/copy" -U postgres --include-foreign-data=queue_copy postgres >"$out/dump/dump.sql"
+  as_user pg_dump -h "$work/copy" -U postgres postgres >"$out/dump/dump.sql"
   stop copy
   init_primary
   run postgres -c 'CREATE DATABASE restored'

@@ -67,7 +67,10 @@ class Side:
     def copy_database(self, data, target, options):
         """Dump the database of a running server with its messages, and restore it into a new one."""
         server = ("-h", data, "-U", "postgres")
-        self._run("pg_dump", *server, "-Fc", "--include-foreign-data=queue_copy", "-f", data / "dump", *options, "postgres")
+        with connect(data, "postgres") as db:
+            needs_foreign_tables = db.execute("SELECT to_regclass('qlog.qlog_dumped_messages') IS NULL").fetchone()[0]
+        route = ["--include-foreign-data=queue_copy"] if needs_foreign_tables else []
+        self._run("pg_dump", *server, "-Fc", *route, "-f", data / "dump", *options, "postgres")
         self._run("createdb", *server, target)
         self._run("pg_restore", *server, "-d", target, data / "dump")
 

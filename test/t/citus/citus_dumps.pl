@@ -1,4 +1,4 @@
-# On a real Citus, qlog_dump_messages dumps and restores the queues of the node to which pg_dump connects.
+# On a real Citus, a dump and its restore have the queues of the node to which pg_dump connects.
 
 use strict;
 use warnings;
@@ -8,14 +8,10 @@ use QlogExactDump;
 use Test::More;
 
 my ($coordinator, @workers) = QlogCitus->grown_database;
-my $has_extension = q{select count(*) from pg_extension where extname = 'qlog_dump_messages'};
 my $payloads = q{select string_agg(payload::text, ' ' order by "position") from qlog.qlog_messages};
 
-is($coordinator->script('create extension qlog_dump_messages'), '', 'the coordinator creates the extension');
-is($workers[0]->sql($has_extension), 1, 'the extension reaches a worker');
 QlogCitus::start_third_worker();
 $coordinator->sql(q{select citus_add_node('127.0.0.1', } . $workers[2]->port . ')');
-is($workers[2]->sql($has_extension), 1, 'the extension reaches a later worker');
 
 $coordinator->sql(q{begin; insert into orders values (1, 1), (2, 2); select queue_push('mail', '1'); commit});
 $workers[0]->sql(q{select queue_push('mail', '2'), queue_push('mail', '3')});
@@ -43,8 +39,5 @@ $coordinator->sql(q{select queue_drop('mail')});
 my $rows = copy_of(rows_of($dump->{output}));
 is($coordinator->script("begin; insert into orders values (3, 3);\n${rows}commit"), '', 'one transaction restores rows and messages');
 is($coordinator->sql($payloads), '0 1', 'that transaction brings the messages');
-
-is($coordinator->script('drop extension qlog_dump_messages'), '', 'the coordinator drops the extension');
-is($workers[0]->sql($has_extension), 0, 'the drop reaches a worker');
 
 done_testing();

@@ -77,7 +77,7 @@ is($node->safe_psql('app', 'set role owner; select pubname, tablename from pg_pu
 	"everything|users\nqueues|qlog_dumped_queues", 'FOR ALL TABLES lists what it would without qlog');
 is($node->safe_psql('app', q{begin; revoke execute on all functions in schema qlog from public; set role owner;
 	select tablename from pg_publication_tables where pubname = 'everything' order by 1; rollback}),
-	"qlog_dumped_queues\nqlog_dumped_work\nqlog_stored_handlers\nqlog_stored_schedules\nusers", 'a role that may call none of our functions can still list the published tables');
+	"qlog_dumped_messages\nqlog_dumped_queues\nqlog_dumped_work\nqlog_stored_handlers\nqlog_stored_schedules\nusers", 'a role that may call none of our functions can still list the published tables');
 $node->safe_psql('subscriber', $install);
 subscribe('subscriber', 'app', 'everything, queues');
 subscribe('elsewhere', 'app', 'everything');

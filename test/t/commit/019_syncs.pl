@@ -78,7 +78,7 @@ my $node = QlogNode->new('main');
 $node->init;
 $node->append_conf('postgresql.conf', "$_\n")
   foreach "qlog.preallocate = 0", "qlog.segment_size = '1MB'", "qlog.checkpoint_timeout = '1h'", "qlog.log_flush_interval = '50ms'",
-  "qlog.reclaim_naptime = '1h'", "qlog.snapshot_interval = 0", 'autovacuum = off', "wal_writer_delay = '10s'";
+  "qlog.reclaim_naptime = '1h'", "qlog.debug_snapshots = off", 'autovacuum = off', "wal_writer_delay = '10s'";
 {
 	local $ENV{LD_PRELOAD} = "$tmp/note.so";
 	$node->start;

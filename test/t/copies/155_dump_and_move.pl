@@ -1,9 +1,10 @@
-# pg_dump carries the definitions of queues, COPY carries their messages, and a job table moves in under load.
+# A dump without messages carries the definitions of queues, COPY carries their messages, and a job table moves in under load.
 
 use strict;
 use warnings;
 
 use PostgreSQL::Test::Utils;
+use QlogExactDump;
 use QlogMove;
 use QlogNode;
 use Test::More;
@@ -25,13 +26,14 @@ fill_shop($node);
 $node->safe_psql('shop', q{select queue_create('it''s "ä" \\'), queue_pause('it''s "ä" \\', 'pop'), queue_revoke('orders', 'alice', 'pop')});
 $node->safe_psql('shop', q{create foreign table public.loader (payload text) server queue_copy options (queue 'it''s "ä" \\')});
 my $expected = $node->safe_psql('shop', $definitions);
-is(client('pg_dump', 'shop', '-Fc', '-f', "$tmp/custom"), '', 'pg_dump has no complaint');
+is(client('pg_dump', 'shop', WITHOUT_MESSAGES, '-Fc', '-f', "$tmp/custom"), '', 'pg_dump has no complaint');
 $node->sql('create database restored');
 is(client('pg_restore', 'restored', '-j', 2, "$tmp/custom"), '', 'nor has pg_restore');
 is($node->safe_psql('restored', $definitions), $expected, 'options, owners, privileges, groups and pauses are restored');
 is($node->safe_psql('restored', q{select count(*) from qlog_dumped_queues}), 2, 'each queue has one row');
 is($node->safe_psql('restored', q{insert into loader values ('7'); select payload from queue_peek('it''s "ä" \\')}),
 	7, 'a table of queue_copy is restored, and pushes');
+$node->safe_psql('restored', q{select queue_set('orders', 'lease', '77 s')});
 like(client('pg_restore', 'restored', '-v', '--data-only', "$tmp/custom"), qr/"orders" already exists and keeps/, 'existing queues are left alone');
 
 # Messages through a file. The import is repeated after a crash.
@@ -68,7 +70,7 @@ ok($node->log_contains('dropped or replaced while its messages were read'), 'an 
 
 # Another schema, INSERTs, and a role that is no superuser.
 $node->safe_psql('shop', 'create schema "My Schema"; alter extension qlog set schema "My Schema"; grant usage on schema "My Schema" to public');
-command_like([ 'pg_dump', '--role=alice', $node->connstr('shop') ], qr/^it's .*^orders\t|^orders\t.*^it's /ms, 'a dump skips no queue, whoever makes it');
+command_like([ 'pg_dump', '--role=alice', WITHOUT_MESSAGES, $node->connstr('shop') ], qr/^it's .*^orders\t|^orders\t.*^it's /ms, 'a dump skips no queue, whoever makes it');
 is(client('pg_dump', 'shop', '--role=pg_read_all_data', '--inserts', '-f', "$tmp/plain"), '', 'pg_read_all_data dumps everything');
 $node->sql('create database plain; alter role "Bob B" rename to bob');
 like(client('psql', 'plain', '-X1', '-v', 'ON_ERROR_STOP=1', '-f', "$tmp/plain"), qr/Role Bob B does not exist/, 'a missing role is reported');
@@ -85,6 +87,6 @@ check_migration($node, send => 'insert into jobs (payload) select to_jsonb(:n)',
 
 $node->append_conf('postgresql.conf', "shared_preload_libraries = ''");
 $node->restart;
-command_like([ 'pg_dump', $node->connstr('shop') ], qr/^orders\t.*\talice\t/m, 'a dump has the definitions even without the library');
+command_like([ 'pg_dump', WITHOUT_MESSAGES, $node->connstr('shop') ], qr/^orders\t.*\talice\t/m, 'a dump has the definitions even without the library');
 $node->stop;
 done_testing();

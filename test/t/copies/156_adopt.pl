@@ -11,7 +11,7 @@ use QlogNode;
 use QlogWire;
 use Test::More;
 
-my $old = QlogNode->started('old', init => { allows_streaming => 1 }, conf => ["qlog.snapshot_interval = 0"]);
+my $old = QlogNode->started('old', init => { allows_streaming => 1 }, conf => ["qlog.debug_snapshots = off"]);
 next_timeline($old);
 $old->sql('select pg_current_xact_id(); select pg_switch_wal();' x 3);
 my $lease = fill_shop($old);

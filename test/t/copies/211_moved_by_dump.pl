@@ -1,9 +1,10 @@
-# Dumps, copy tools and subscriptions bring the definitions of queues, and say where the messages have stayed.
+# Dumps without messages, copy tools and subscriptions bring the definitions of queues, and say where the messages have stayed.
 
 use strict;
 use warnings;
 
 use PostgreSQL::Test::Utils;
+use QlogExactDump;
 use QlogNode;
 use QlogStored;
 use Test::More;
@@ -23,7 +24,7 @@ sub restore
 {
 	my ($from, $to, @options) = @_;
 
-	system_or_bail('pg_dump', '-f', "$tmp/$to", @options, $source->connstr($from));
+	system_or_bail('pg_dump', '-f', "$tmp/$to", WITHOUT_MESSAGES, @options, $source->connstr($from));
 	$target->sql("create database $to");
 	return $target->safe_psql($to, slurp_file("$tmp/$to"));
 }
@@ -55,7 +56,7 @@ like(moved_check($target, 'from_old'), qr/^warning\|3 queues/, 'with a warning')
 # A restore with disabled triggers leaves rows, which the first use turns into queues.
 $target->sql('create database untriggered');
 $target->safe_psql('untriggered', 'create extension qlog');
-system_or_bail('pg_dump', '-f', "$tmp/data", '--data-only', '--disable-triggers', $source->connstr('app'));
+system_or_bail('pg_dump', '-f', "$tmp/data", '--data-only', '--disable-triggers', WITHOUT_MESSAGES, $source->connstr('app'));
 $target->safe_psql('untriggered', slurp_file("$tmp/data"));
 like(complaints($target, 'untriggered', q{select queue_push('mail', '1')}), qr/without its messages.*$place/s, 'without triggers, the first use warns too');
 is(definitions_of($target, 'untriggered'), $expected, 'and the definitions are there');

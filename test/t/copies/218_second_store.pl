@@ -11,7 +11,7 @@ use QlogNode;
 use QlogWire;
 use Test::More;
 
-my $node = QlogLongBackup::server('main', "qlog.state_memory = '4MB'", "qlog.checkpoint_timeout = '50ms'", 'qlog.snapshot_interval = 0');
+my $node = QlogLongBackup::server('main', "qlog.state_memory = '4MB'", "qlog.checkpoint_timeout = '50ms'", 'qlog.debug_snapshots = off');
 my $second = QlogLongBackup::second_store($node);
 my $pushed = 100;
 

@@ -570,7 +570,7 @@ push @cases, 'pg_upgrade, and a backup at once' => \&backs_up_at_once,
 		q{select format('databases => %L, roles => %L', (select jsonb_object_agg(oid, datname) from pg_database),
 			(select jsonb_object_agg(oid, rolname) from pg_roles))});
 
-	$new->sql(QlogOperator::run('pg_dump', $source->connstr('postgres')));
+	$new->sql(QlogOperator::run('pg_dump', '--exclude-table-data=*.qlog_dumped_messages', $source->connstr('postgres')));
 	complains($new, "queue_pop('paired')", 'WARNING', 'qlog_adopt');
 	hand_over($source->stop, $new->stop);
 	$source->start;

@@ -1,14 +1,14 @@
-# pg_dump --include-foreign-data carries unfinished messages, whether their table comes before or after the definitions.
+# The dump of an earlier release with --include-foreign-data restores its messages, whether their table comes before or after the definitions.
 
 use strict;
 use warnings;
 
 use PostgreSQL::Test::Utils;
+use QlogExactDump;
 use QlogNode;
 use Test::More;
 
 my $node = QlogNode->started('main');
-my $dump = PostgreSQL::Test::Utils::tempdir() . '/dump';
 my $columns = 'payload json, payload_bytes bytea, partition text, dedup_id text, headers json, deliver_at timestamptz, ttl interval';
 
 $node->sql("create role worker; create role keeper; grant create on database postgres to keeper");
@@ -36,17 +36,16 @@ my $definitions = 'select queue_definitions()';
 my %wanted = map { $_ => $node->sql($_) } $messages, $definitions;
 is($node->sql('select count(*) from early'), 2999, 'the table has each message that some group has not finished');
 
-foreach my $format ('plain', 'custom')
+my %part = map { $_ => run_tool($node, 'pg_dump', WITHOUT_MESSAGES, "--section=$_", 'postgres')->{output} } qw(pre-data data post-data);
+my $script = join '', $part{'pre-data'}, foreign_rows($node, 'postgres', 'early'), $part{data}, foreign_rows($node, 'postgres', 'zlate'), $part{'post-data'};
+foreach my $case (['plain'], [ 'atomic', '--single-transaction', '--file=-' ])
 {
-	command_ok([ 'pg_dump', "--format=$format", '--include-foreign-data=queue_copy', "--file=$dump", $node->connstr('postgres') ], "$format: dumped");
-	$node->sql("create database $format");
-	command_ok(
-		$format eq 'plain'
-		? [ 'psql', '-Xq', '-v', 'ON_ERROR_STOP=1', '-f', $dump, '-d', $node->connstr($format) ]
-		: [ 'pg_restore', '--single-transaction', '-d', $node->connstr($format), $dump ],
-		"$format: restored");
-	is($node->safe_psql($format, $messages), $wanted{$messages}, "$format: with the messages, their order and their times");
-	is($node->safe_psql($format, $definitions), $wanted{$definitions}, "$format: and with options, groups and grants");
+	my ($name, @options) = @$case;
+
+	$node->sql("create database $name");
+	is(run_tool($node, qw(psql -Xq -v ON_ERROR_STOP=1), @options, $name, \$script)->{status}, 0, "$name: restored");
+	is($node->safe_psql($name, $messages), $wanted{$messages}, "$name: with the messages, their order and their times");
+	is($node->safe_psql($name, $definitions), $wanted{$definitions}, "$name: and with options, groups and grants");
 }
 
 # The original, and a copy for each of two groups. The groups finish one after the other.
@@ -66,9 +65,5 @@ foreach my $step ([ '', '1 2' ], [ 'a', '2 1' ], [ 'b', '2 1' ])
 	is($node->sql($listed), $expected, "a redriven message is listed once, before the group '$group' finishes it");
 	$node->sql("delete from qlog_messages where queue = 'twins' and consumer_group = '$group'");
 }
-
-command_fails_like([ 'pg_dump', '--role=keeper', '--table=early', '--include-foreign-data=queue_copy', "--file=$dump", $node->connstr('postgres') ],
-	qr/permission denied for queue/, 'a role that cannot read the queue gets no empty dump')
-  if $node->sql('grant select on early to keeper; select 1');
 
 done_testing();

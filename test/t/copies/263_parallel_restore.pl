@@ -4,6 +4,7 @@ use strict;
 use warnings;
 
 use PostgreSQL::Test::Utils;
+use QlogExactDump;
 use QlogNode;
 use QlogWire;
 use Test::More;
@@ -24,7 +25,7 @@ $node->safe_psql('source', qq{create extension pgmq cascade;
 	select pgmq.send(q, to_jsonb(n)) from unnest('{sent,held}'::text[]) q, generate_series(1, 500) n;
 	select queue_push('jobs', '0', deliver_at => '2100-01-01'), queue_unsubscribe('limited', '');
 	select queue_set(q, 'max_bytes', '1kB'), queue_set(q, 'delay', '1 h'), queue_pause(q, 'both') from unnest('{limited,held}'::text[]) q});
-system_or_bail('pg_dump', '-Fc', '--include-foreign-data=queue_copy', '-f', $dump, $node->connstr('source'));
+system_or_bail('pg_dump', '-Fc', '-f', $dump, $node->connstr('source'));
 
 # The last push is a duplicate, and changes nothing.
 sub contents
@@ -64,7 +65,7 @@ foreach my $case ([ 'serial', '--single-transaction' ], [ 'jobs', '--jobs=4' ])
 }
 
 # The two orders that jobs can take, each table in a session of its own.
-my @messages = qw(jobs limited _dumped_messages);
+my @messages = qw(qlog_dumped_messages);
 foreach my $case ([ 'messages_first', @messages, 'qlog_dumped_queues' ], [ 'definitions_first', 'qlog_dumped_queues', @messages ],
 	[ 'no_auto_create', @messages, 'qlog_dumped_queues' ])
 {
@@ -75,11 +76,23 @@ foreach my $case ([ 'messages_first', @messages, 'qlog_dumped_queues' ], [ 'defi
 	restore_ok($database, '--data-only', "--table=$_") foreach @tables;
 	is(contents($database), $wanted, "$database: options, groups and messages are the same");
 }
+
+# An earlier release has dumped two of the queues through their foreign tables.
+my $old_rows = join '', map { foreign_rows($node, 'source', $_) } qw(jobs limited);
+foreach my $database (qw(old_messages_first old_definitions_first))
+{
+	my @steps = (sub { $node->safe_psql($database, $old_rows) }, sub { restore_ok($database, qw(--data-only --table=qlog_dumped_queues)) });
+
+	create_tables($database);
+	restore_ok($database, qw(--data-only --schema=pgmq));
+	$_->() foreach $database =~ /messages/ ? @steps : reverse @steps;
+	is(contents($database), $wanted, "$database: options, groups and messages are the same");
+}
 is(($node->psql('definitions_first', "set client_min_messages = error; insert into limited values ('1')"))[2] =~ s/.*ERROR:\s+|\n.*//gr,
 	'queue "limited" is paused', 'after the restore the pause holds');
 
 # The statements of a dump for some tables, with INSERT in the place of COPY.
-system_or_bail('pg_dump', '-Fc', '--inserts', '--include-foreign-data=queue_copy', '-f', "$dump.inserts", $node->connstr('source'));
+system_or_bail('pg_dump', '-Fc', '--inserts', '-f', "$dump.inserts", $node->connstr('source'));
 
 sub statements
 {
@@ -102,7 +115,7 @@ is(contents('overlap'), $wanted, 'overlap: options, groups and messages are the 
 
 # The settings of a dump give a role nothing that it could not take anyway.
 $node->safe_psql('serial', q{grant insert on limited to loader; select queue_grant('limited', 'loader', 'push')});
-like(($node->psql('serial', 'set role loader; ' . statements('limited')))[2], qr/ERROR:  queue "limited" is paused/,
+like(($node->psql('serial', 'set role loader; ' . foreign_rows($node, 'source', 'limited')))[2], qr/ERROR:  queue "limited" is paused/,
 	'a role without the privilege manage cannot restore past a pause');
 
 create_tables('existing');

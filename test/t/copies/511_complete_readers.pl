@@ -4,6 +4,7 @@ use strict;
 use warnings;
 
 use PostgreSQL::Test::Utils;
+use QlogExactDump;
 use QlogLine;
 use QlogWire;
 use Test::More;
@@ -99,7 +100,8 @@ shop(q{create extension qlog; create extension pgmq; select pgmq.create('p'), pg
 	create foreign table copied (payload json) server queue_copy options (queue 'p');
 	select queue_push('p', '1', dedup_id => 'job'); select queue_pop('p', lease => '1 day'); select queue_push('p', '2', dedup_id => 'job', on_duplicate => 'replace')});
 is(shop("select $_"), 2, "a running job that was replaced is not revived: $_")
-  foreach "payload from queue_export('p')", 'payload from copied', "message from pgmq._messages('p')";
+  foreach "payload from queue_export('p')", 'payload from copied';
+is(join(' ', run_tool($node, qw(pg_dump shop))->{output} =~ /^message\tp\t(?:[^\t]*\t){10}(\d)\t/mg), 2, 'nor by a dump');
 
 # Returns what a program has printed as its errors and warnings.
 sub told
@@ -111,20 +113,15 @@ sub told
 }
 
 my $file = PostgreSQL::Test::Utils::tempdir() . '/dump';
-my @dump = ('pg_dump', '--verbose', '-f', $file, '-d', $node->connstr('shop'));
-my $warning = qr/WARNING:  the dump may lack messages of queue "p".*Stop the queue's consumers/s;
 my $holder = QlogWire->to($node, dbname => 'shop');
 
 shop("select pgmq.send('p', '3'), pgmq.send('p', '4')");
 my $snapshot = $holder->value('begin isolation level repeatable read read only; select pg_export_snapshot()');
 shop("select pgmq.pop('p')");
-like("@{ $holder->query('select pgmq._dump_messages()')->{notices} }", qr/may lack messages of queue "p"/, 'a message is finished during a dump');
 shop("select pgmq.archive('p', 3)");
-unlike(told(@dump), qr/WARNING/, 'a dump without consumers says nothing');
-like(told(@dump, "--snapshot=$snapshot"), $warning, 'one with an older snapshot warns');
-ok($node->log_contains($warning) && !$node->log_contains('messages of queue "idle"'), "the server's log names only that queue");
+is(told('pg_dump', '-f', $file, '-d', $node->connstr('shop'), "--snapshot=$snapshot"), '', 'messages are finished during a dump');
 $node->sql('create database restored');
-like(told('psql', '-X', '-v', 'ON_ERROR_STOP=1', '-f', $file, '-d', $node->connstr('restored')), $warning, 'the restore warns too');
-is($node->safe_psql('restored', "select msg_id from pgmq.q_p; select pgmq.send('p', '5')"), "4\n5", 'and has the rest');
+$node->safe_psql('restored', "\\i $file");
+is($node->safe_psql('restored', 'select msg_id from pgmq.q_p order by 1'), "2\n3\n4", 'the dump has them all the same');
 
 done_testing();

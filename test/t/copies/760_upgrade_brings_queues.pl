@@ -27,7 +27,6 @@ sub files_in { return join '', sort qx{find @_ -type f -printf '%p %s %T@\\n'} }
 # The database "postgres" has the extension but no queue.
 my $old = QlogNode->started('old');
 my $lease = fill_shop($old);
-$old->safe_psql('shop', 'create extension qlog_dump_messages');
 my $contents = shop_contents($old);
 my $new = new_cluster('new');
 

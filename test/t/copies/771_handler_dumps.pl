@@ -52,7 +52,7 @@ foreach my $database (qw(plain inserts cleaned untriggered custom parallel clone
 	is(work_of($node, $database), $work, "$database has the same rows");
 	is(held_of($node, $database), $all_copies, 'which are held');
 }
-like(moved_check($node, 'plain'), qr/^warning\|2 queues .* 5 copied handlers or schedules are held\./, 'qlog_check_setup counts the copies');
+like(moved_check($node, 'plain'), qr/^warning\|5 copied handlers or schedules are held\./, 'qlog_check_setup counts the copies');
 like(moved_check($node, 'clone'), qr/^warning\|5 copied .*qlog_finish_move/, 'also in a clone');
 like($node->safe_psql('clone', q{select detail from qlog_health where finding = 'schedule_held' and queue = 'mail'}),
 	qr/^1 schedule is held\. Schedule "daily": it is a copy/, 'and qlog_health names them');
@@ -114,7 +114,7 @@ cmp_ok($node->safe_psql('aged', q{select count(*) from qlog_messages where queue
 $node->append_conf('postgresql.conf', "shared_preload_libraries = ''");
 $node->safe_psql('app', q{select qlog_checkpoint(); checkpoint});
 $node->restart;
-like((dumped('--exclude-table-data=qlog_dumped_queues'))[0], qr/secret/, 'a server that does not preload qlog still dumps them');
+like((dumped('--exclude-table-data=qlog_dumped_queues', '--exclude-table-data=qlog_dumped_messages'))[0], qr/secret/, 'a server that does not preload qlog still dumps them');
 
 $node->stop;
 done_testing();

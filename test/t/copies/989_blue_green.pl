@@ -43,7 +43,7 @@ $twin->work($blue);
 $blue->sql('create role web login; create role billing login; create database shop owner billing connection limit 50; create database plain');
 $blue->safe_psql('plain', 'create table notes (id serial primary key); insert into notes default values; create sequence unused; alter sequence unused restart 70');
 shop($blue, sprintf <<'END', $blue->port);
-	create extension qlog; create extension qlog_jobs; create extension qlog_dump_messages;
+	create extension qlog; create extension qlog_jobs;
 	set role billing;
 	create table orders (id serial primary key);
 	create table effects (what text, on_blue boolean default current_setting('port') = '%d');

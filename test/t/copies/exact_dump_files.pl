@@ -1,4 +1,4 @@
-# A dump keeps only the log files that it may need, and only for as long as it may need them.
+# A dump keeps only the log files that it may need, and keeps them until it ends, as it keeps dead rows.
 
 use strict;
 use warnings;
@@ -16,7 +16,7 @@ my $node = QlogNode->started(
 		'qlog.reclaim_naptime = 100', 'qlog.retention_naptime = 100', 'qlog.snapshot_interval = 1', 'qlog.checkpoint_timeout = 100'
 	]);
 
-$node->sql('create extension qlog_dump_messages; create table orders (id int primary key); create role stranger login');
+$node->sql('create table orders (id int primary key)');
 
 # Pushes 300 messages, which fill three files. Returns the first file that has no earlier message.
 sub fill_files
@@ -38,31 +38,42 @@ sub await_removal
 	return pass($name);
 }
 
+# Reads the messages after the queues have changed, so that a replay is needed.
+sub busy_dump
+{
+	my $session = begin_dump($node, 'postgres');
+
+	$node->sql(q{select queue_create('passing'); select queue_drop('passing')});
+	return read_dump($session);
+}
+
 sub keeps_files { return $node->sql(q{select exists (select from qlog_health(idle => '0 s') where finding = 'dump_keeps_files')}) }
 
 my $dump = begin_dump($node, 'postgres');
-is(keeps_files(), 'f', 'the dump of a database without queues keeps no files');
+is(read_dump($dump), 0, 'a database without queues has no messages to dump');
+$dump->close;
+
+$node->sql(q{select queue_create('empty')});
+$dump = begin_dump($node, 'postgres');
+my $unneeded_file = fill_files('empty');
+$node->sql(q{select queue_purge('empty'); select qlog_checkpoint(true)});
+await_removal($unneeded_file, 'the dump of empty queues keeps no files');
+is(read_dump($dump), 0, 'and has none of the later messages');
+$dump->close;
 
 my %old_file = map { $_ => fill_files($_) } qw(purged dropped);
-$dump = begin_dump($node, 'postgres', role => 'stranger');
-is(keeps_files(), 'f', 'a role that may read no queue keeps no files');
-
 $dump = begin_dump($node, 'postgres');
 my $new_file = fill_files('purged');
 $node->sql(q{select queue_purge('purged'), queue_drop('dropped'); select qlog_checkpoint(true)});
 await_removal($new_file, 'a file that began after the cut is reclaimed during the dump');
 ok(-e $old_file{$_}, "the dump keeps an older file of the $_ queue") foreach sort keys %old_file;
 is(read_dump($dump), 600, 'the dump has the messages that were purged and dropped after its snapshot');
-await_removal($old_file{$_}, "the file of the $_ queue goes once the messages are read") foreach sort keys %old_file;
+is(read_dump($dump), 600, 'it can read them again');
+is(keeps_files(), 't', 'qlog_health names the dump');
+$dump->close;
+await_removal($old_file{$_}, "the file of the $_ queue goes once the dump has ended") foreach sort keys %old_file;
 
 $node->sql(q{select queue_push('mail', '1')});
-foreach my $read ('copy public.orders to stdout', 'declare _pg_dump_cursor cursor for select * from only public.orders')
-{
-	$dump = begin_dump($node, 'postgres');
-	$dump->query($read);
-	is(keeps_files(), 'f', "a dump that has passed the messages keeps no files: $read");
-}
-
 $node->sql('create schema "Early"; create table "Early".lines (id int references orders)');
 is(scalar(grep { $_->{kind} eq 'message' } rows_of(run_tool($node, qw(pg_dump --data-only postgres))->{output})),
 	1, 'a foreign key that moves a later table ahead costs no message');
@@ -74,7 +85,7 @@ my $second = begin_dump($node, 'postgres');
 my @workers = map { begin_dump($node, 'postgres', snapshot => $_->query('select pg_export_snapshot()')->{rows}[0][0]) } $first, $second;
 $workers[0]->query('copy public.orders to stdout');
 is(join(' ', map { read_dump($_) } @workers), '1 2', 'each worker of a parallel dump has the cut of its own leader');
-is(keeps_files(), 'f', 'the worker that has read the messages releases the files of its leader');
+$_->close foreach @workers, $first, $second;
 
 # A file is closed early and rewritten without any entry, so the snapshot of the checkpoint names a place behind its end.
 $node->sql(q{alter system set qlog.reclaim_timeout = 0; select pg_reload_conf()});
@@ -82,23 +93,26 @@ $node->sql(q{select queue_push('sealed', '"finished"'); select queue_push('seale
 my ($sealed) = glob $node->log_dir($node->sql(q{select log_id from qlog_queues where queue = 'sealed'})) . '/*.qlog';
 $node->wait_until(sub { slurp_file($sealed) !~ /finished/ }, 'the rewrite of the first file');
 is(read_dump(begin_dump($node, 'postgres')), 3, 'a dump of an idle server reads rewritten files');
+is(busy_dump(), 3, 'and so does a replay');
 
 my $needed_file = fill_files('purged');
 $dump = begin_dump($node, 'postgres');
 $node->sql(q{select queue_purge('purged')});
 $node->fault('measure=ENOSPC');
-await_removal($needed_file, 'a dump gives its files up when the disk is filling');
-ok(!$node->log_contains('pushes are refused'), 'no push was refused before that');
-is(read_dump($dump), 'disk_space', 'the dump then has a gap');
+$node->sql('select qlog_checkpoint(true)');
+is(read_dump($dump), 303, 'a dump keeps its files on a disk that is filling');
+$dump->close;
+await_removal($needed_file, 'they go when it ends');
 $node->fault('');
 
-$node->sql('alter system set qlog.snapshot_interval = 0');
+$node->sql('alter system set qlog.debug_snapshots = off');
 $node->stop;
 unlink glob $node->qlog_dir . '/snapshots/*.qsnap';
 $node->start;
-is(read_dump(begin_dump($node, 'postgres')), 'no_checkpoint_snapshot', 'without snapshots of the checkpoint, a dump has a gap');
+is(read_dump(begin_dump($node, 'postgres')), 3, 'unchanged queues need no snapshot of the checkpoint');
+like(busy_dump(), qr/no usable snapshot/, 'a replay fails without one');
 $node->sql('select qlog_checkpoint(true)');
-is(read_dump(begin_dump($node, 'postgres')), 3, 'qlog_checkpoint(true) mends that');
+is(busy_dump(), 3, 'qlog_checkpoint(true) mends that');
 
 $node->stop;
 done_testing();

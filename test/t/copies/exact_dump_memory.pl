@@ -1,4 +1,4 @@
-# A dump that lacks memory writes a gap, and the server goes on.
+# A dump that lacks the memory for its replay fails, and the server goes on.
 
 use strict;
 use warnings;
@@ -14,11 +14,20 @@ my $node = QlogNode->started('main', conf => ['fsync = off']);
 new_database($node, $_) foreach qw(shop idle);
 $node->safe_psql('shop', "select count(queue_push('mail', '1', delay => '1 h')) from generate_series(1, $DELAYED)");
 
+# Begins a dump after whose snapshot the queues change, so that it needs a replay.
+sub begin_busy_dump
+{
+	my $session = begin_dump($node, 'shop');
+
+	$node->safe_psql('shop', q{select queue_push('mail', '2'); select queue_pop('mail', auto_ack => true)});
+	return $session;
+}
+
 # Reads the messages in a process that may map only so many further megabytes, as under strict overcommit.
 sub dump_within
 {
 	my ($megabytes) = @_;
-	my $session = begin_dump($node, 'shop');
+	my $session = begin_busy_dump();
 	my $pid = $session->value('select pg_backend_pid()');
 	my ($kilobytes) = slurp_file("/proc/$pid/status") =~ /^VmData:\s+(\d+)/m;
 
@@ -26,7 +35,7 @@ sub dump_within
 	return read_dump($session);
 }
 
-is(dump_within(16), 'memory', 'a dump that can map no state has a gap');
+like(dump_within(16), qr/too little free memory/, 'a dump that can map no state fails');
 is(dump_within(100), $DELAYED, "a dump that cannot map the server's ceiling takes a smaller one");
 $node->stop;
 
@@ -42,7 +51,7 @@ SKIP:
 
 		truncate $mock, 0 or die $!;
 		append_to_file($mock, $meminfo =~ s/^MemAvailable: +\K\d+/1024 * $megabytes/mer);
-		return read_dump(begin_dump($node, $database));
+		return read_dump($database eq 'shop' ? begin_busy_dump() : begin_dump($node, $database));
 	};
 
 	append_to_file($mock, $meminfo);
@@ -50,7 +59,7 @@ SKIP:
 	system_or_bail(@inside, 'pg_ctl', '-w', '-D', $node->data_dir, '-l', $node->logfile, 'start');
 	$node->_update_pid(1);
 	$node->safe_psql('shop', 'select count(*) from qlog_queues');
-	is($dump_with_free->(34, 'shop'), 'memory', 'a dump stops once its state outgrows the free memory');
+	like($dump_with_free->(34, 'shop'), qr/too little free memory/, 'a dump stops once its state outgrows the free memory');
 	is($dump_with_free->(1, 'idle'), 0, 'a database without queues needs no free memory');
 	is($dump_with_free->(100, 'shop'), $DELAYED, 'a dump succeeds with 100 MB of free memory');
 	$node->stop;

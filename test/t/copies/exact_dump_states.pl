@@ -1,4 +1,4 @@
-# With qlog_dump_messages, messages in every state come back from each format of pg_dump, and last as pushed ones do.
+# Messages in every state come back from each format of pg_dump, and last as pushed ones do.
 
 use strict;
 use warnings;
@@ -16,9 +16,10 @@ fill_states($node, new_database($node, 'shop'));
 $node->safe_psql(
 	'shop', q{
 	create extension pgmq;
-	select pgmq.create('other_route');
-	select pgmq.send('other_route', to_jsonb(n)) from generate_series(1, 5) as n;
+	select pgmq.create('of_pgmq');
+	select pgmq.send('of_pgmq', to_jsonb(n)) from generate_series(1, 5) as n;
 	create foreign table mixed_copy (payload json, payload_bytes bytea) server queue_copy options (queue 'mixed')});
+$node->safe_psql('shop', q{select queue_push('odd', '1', dedup_id => E'\\x01\\x02\\\\N \\t')});
 my $expected = contents_of($node, 'shop');
 
 sub restores_ok
@@ -30,7 +31,7 @@ sub restores_ok
 }
 
 my %ways = (
-	plain => [ ['--include-foreign-data=queue_copy'], [qw(psql -Xq -f)] ],
+	plain => [ [], [qw(psql -Xq -f)] ],
 	inserts => [ ['--column-inserts'], [qw(psql -Xq -f)] ],
 	custom => [ [qw(-Fc --serializable-deferrable)], [qw(pg_restore --single-transaction)] ],
 	tar => [ ['-Ft'], ['pg_restore'] ],
@@ -47,18 +48,29 @@ restores_ok('tar', '--clean', 'pg_restore', '--clean', '--if-exists', "$dir/tar"
 
 # pg_restore --jobs may load the definitions first.
 my @entries = split /^/, run_tool($node, 'pg_restore', '--list', "$dir/custom")->{output};
-append_to_file("$dir/list", join '', (grep { !/backlog/ } @entries), grep { /backlog/ } @entries);
+append_to_file("$dir/list", join '', (grep { !/TABLE DATA \S+ qlog_dumped_messages/ } @entries), grep { /TABLE DATA \S+ qlog_dumped_messages/ } @entries);
 $node->sql('create database late');
 restores_ok('late', 'the messages after the definitions', 'pg_restore', '-L', "$dir/list", "$dir/custom");
 is($node->safe_psql('late', 'select count(left_behind) from qlog_dumped_queues'), 0, 'no queue is said to lack its messages');
 
 my @rows = rows_of(slurp_file("$dir/plain"));
-is(scalar(grep { $_->{queue} eq 'other_route' } @rows), 0, 'a queue of pgmq keeps its own route');
+is(scalar(grep { $_->{queue} eq 'of_pgmq' } @rows), 0, 'a queue of pgmq has its rows in the table of pgmq');
 is(scalar(rows_of(run_tool($node, 'pg_dumpall')->{output} =~ s/.*\\connect shop//sr)), scalar(@rows), 'pg_dumpall has the same rows');
 
 run_tool($node, 'pg_dump', '-f', "$dir/again", 'plain');
 $node->sql('create database again');
 restores_ok('again', 'the dump of a restored database', qw(psql -Xq -f), "$dir/again");
+
+# The shared state serves until the queues change. A replay then goes on with the next row.
+$node->safe_psql(new_database($node, 'changing'), join ';', (q{select queue_push('mail', to_json(n)) from generate_series(1, 100) as n}) x 30);
+my $reader = begin_dump($node, 'changing');
+my $filter = $reader->value(q{select f from pg_extension, unnest(extcondition) as f where f ~ 'qlog.dumped_messages'});
+$reader->value("declare dumped cursor for select * from public.qlog_dumped_messages $filter");
+my @fetched = @{ $reader->query('fetch 500 from dumped')->{rows} };
+$node->safe_psql('changing', q{select queue_purge('mail'); select queue_push('mail', '0')});
+push @fetched, @{ $reader->query('fetch all from dumped')->{rows} };
+$reader->close;
+is_deeply([ map { $_->[12] // $_->[0] } @fetched ], [ 'begin', 'queue', (1 .. 100) x 30, 'end' ], 'a change during the read costs no row, and doubles none');
 
 $node->wait_for_catchup($standby);
 $standby->promote;

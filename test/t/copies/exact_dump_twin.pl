@@ -1,4 +1,5 @@
-# Dumps under load restore the queues to the instant of their twin tables. A dump with a planted wrong cut does not.
+# Dumps under load, of a primary and of a standby, restore the queues to the instant of their twin tables.
+# A dump with a planted wrong cut does not.
 
 use strict;
 use warnings;
@@ -14,6 +15,7 @@ my $seed = $ENV{QLOG_SEED} // int rand 1e9;
 my $dir = PostgreSQL::Test::Utils::tempdir;
 my $node = QlogNode->started(
 	'main',
+	init => { allows_streaming => 1 },
 	conf => [
 		'fsync = off', 'log_statement = none', 'qlog.segment_size = 1', 'qlog.max_message_size = 64',
 		'qlog.reclaim_naptime = 200', 'qlog.retention_naptime = 200', 'qlog.reclaim_timeout = 0',
@@ -24,7 +26,6 @@ note "QLOG_SEED=$seed";
 $node->sql(
 	q{
 	create extension qlog_jobs;
-	create extension qlog_dump_messages;
 	select queue_create('orders', '{"retry_limit": -1, "retry_delay": "100 ms", "lease": "1 h"}'), queue_subscribe('orders', 'audit');
 	select queue_create(name, '{"lease": "1 h"}') from unnest('{loose, parts, after}'::text[]) as name;
 	create sequence numbers;
@@ -132,20 +133,21 @@ sub await_work
 # Dumps while the load runs. The dump stands at a point of the source until further work has been done.
 sub dump_under_load
 {
-	my ($name, $point, @options) = @_;
-	my $mark = -s $node->logfile;
-	my $fault = $name eq 'planted' ? '-c qlog.debug_fault=cut=EIO' : '';
+	my ($server, $name, $point, @options) = @_;
+	my $mark = -s $server->logfile;
+	my $fault = $name =~ /planted/ ? '-c qlog.debug_fault=cut=EIO' : '';
 	my $dump = do
 	{
-		local $ENV{PGOPTIONS} = "-c qlog.debug_stop=$point -c qlog.strict_dumps=on $fault";
-		IPC::Run::start([ 'pg_dump', @options, '-f', "$dir/$name", $node->connstr('postgres') ]);
+		local $ENV{PGOPTIONS} = "-c qlog.debug_stop=$point $fault";
+		IPC::Run::start([ 'pg_dump', @options, '-f', "$dir/$name", $server->connstr('postgres') ]);
 	};
 
-	$node->wait_until(sub { $node->log_contains("stopped at \"$point\"", $mark) }, "the dump to reach $point");
+	$node->wait_until(sub { $server->log_contains("stopped at \"$point\"", $mark) }, "the dump to reach $point");
 	await_work();
 	$node->sql('select qlog_checkpoint(true)');
-	append_to_file($node->data_dir . '/pgsql_tmp.qlog_step', '');
-	ok($dump->finish, "$name: pg_dump has no gap");
+	$node->wait_for_catchup($server) if $server != $node;
+	append_to_file($server->data_dir . '/pgsql_tmp.qlog_step', '');
+	ok($dump->finish, "$name: pg_dump succeeds");
 	return $name;
 }
 
@@ -179,15 +181,57 @@ await_work();
 my @dumps;
 foreach my $round (1 .. $ENV{QLOG_ROUNDS} // sized(1, 6))
 {
-	push @dumps, dump_under_load("late_cut_$round", 'dump-before-cut', '-Fc');
-	push @dumps, dump_under_load("parallel_$round", 'dump-before-replay', '-Fd', '-j2');
+	push @dumps, dump_under_load($node, "late_cut_$round", 'dump-before-cut', '-Fc');
+	push @dumps, dump_under_load($node, "parallel_$round", 'dump-before-replay', '-Fd', '-j2');
 }
-dump_under_load('planted', 'dump-before-cut', '-Fc');
+dump_under_load($node, 'planted', 'dump-before-cut', '-Fc');
+
+$node->backup('backup');
+my $standby = QlogNode->new('standby');
+$standby->init_from_backup($node, 'backup', has_streaming => 1);
+$standby->append_conf('postgresql.conf', "hot_standby_feedback = on\nmax_standby_streaming_delay = -1");
+$standby->start;
+$standby->poll_sql('select state from qlog_stat_follower', 'following');
+push @dumps, dump_under_load($standby, 'standby_late_cut', 'dump-before-cut', '-Fc');
+$standby->restart;
+$standby->poll_sql('select state from qlog_stat_follower', 'following');
+push @dumps, dump_under_load($standby, 'standby_parallel', 'dump-before-cut', '-Fd', '-j2');
+
+dump_under_load($standby, 'standby_planted', 'dump-before-cut', '-Fc');
+
+# Dumps the standby with a snapshot that is older than an event. The messages are read after it.
+sub dump_across
+{
+	my ($name, $event) = @_;
+	my $exporter = session_of($standby, 'postgres');
+
+	$exporter->value('begin isolation level repeatable read');
+	my $snapshot = $exporter->value('select pg_export_snapshot()');
+	await_work();
+	$node->wait_for_catchup($standby);
+	$event->();
+	is(run_tool($standby, qw(pg_dump -Fc postgres -f), "$dir/$name", "--snapshot=$snapshot")->{errors}, '', "$name: pg_dump succeeds");
+	$exporter->close;
+	return $name;
+}
+
+sub restart_follower
+{
+	my $follower = q{from pg_stat_activity where backend_type = 'qlog checkpointer'};
+	my $pid = $standby->sql("select pid $follower");
+
+	$standby->sql("select pg_terminate_backend($pid)");
+	return $standby->poll_sql("select count(*) = 1 $follower and pid <> $pid") || die "the follower does not come back\n";
+}
+
+push @dumps, dump_across('follower_restarted', \&restart_follower);
+push @dumps, dump_across('promoted', sub { $standby->promote; $standby->sql('call produce(1)') });
+$standby->stop;
 $load->kill_kill;
 unlike($load_output, qr/error/i, 'the load has run without an error');
 
 is(faults_of($_), '', "$_: the queues agree with their twin tables") foreach @dumps;
-like(faults_of('planted'), qr/loose too early/, 'the comparison notices a wrong cut');
+like(faults_of($_), qr/loose too early/, "$_: the comparison notices a wrong cut") foreach qw(planted standby_planted);
 
 $node->stop;
 done_testing();

@@ -17,7 +17,6 @@ my $states = q{select queue, consumer_group, message_id, state = 'dead', attempt
 
 note "QLOG_SEED=$seed";
 srand $seed;
-$node->sql('create extension qlog_dump_messages');
 fill_states($node, 'postgres');
 $node->sql(q{select queue_drop(queue) from qlog_queues where queue not in ('mixed', 'numbered')});
 my $contents = contents_of($node, 'postgres');
@@ -71,7 +70,7 @@ is($node->sql('select count(*) from qlog_queues'), 0, 'a refused restore creates
 is(restore(@queues, map { +{ %$_, details => '{"added_later": [1]}' } } @messages), '', 'unknown fields are ignored');
 
 # The format is frozen, so these rows must restore in every later release.
-run_script($drop_queues . slurp_file("$ENV{TEST_INPUTS}/test/stored/dumped_messages_1.sql"), 'postgres');
+run_script("create extension qlog_dump_messages;\n" . $drop_queues . slurp_file("$ENV{TEST_INPUTS}/test/stored/dumped_messages_1.sql"), 'postgres');
 is( $node->sql(q{select consumer_group, partition, coalesce(payload::text, payload_bytes::text), state, attempt
 	             from qlog_messages order by message_id, consumer_group}),
 	join("\n", '|ann|1|retrying|2', '|bob|\x00ff|ready|0', 'audit|bob|\x00ff|delayed|0', '||3|delayed|0', 'audit||3|delayed|0',

@@ -1,4 +1,4 @@
-# The usual ways to restore bring both rows and jobs, and a restore says when it cannot be sure of that.
+# The usual ways to restore bring both rows and jobs, and a restore fails when it cannot be sure of that.
 
 use strict;
 use warnings;
@@ -12,7 +12,7 @@ my $node = QlogNode->started('main', conf => [ 'fsync = off', 'qlog.shards = 2',
 my $dump = PostgreSQL::Test::Utils::tempdir() . '/shop.dump';
 my $table = 'create table orders (id int primary key, is_mailed bool default false)';
 my $counts = q{select count(*), (select count(*) from qlog_messages) from orders};
-my @messages_only = qw(--data-only --schema=_qlog_dump_messages);
+my @messages_only = qw(--data-only --schema=public --table=qlog_dumped_messages);
 
 sub in_db { return $node->safe_psql($_[0], $_[1]) }
 sub restore { my ($database, @options) = @_; return run_tool($node, 'pg_restore', '-d', $database, @options, $dump) }
@@ -37,10 +37,10 @@ subtest '--disable-triggers' => sub {
 	is(in_db('untriggered', $counts), '5|5', 'it brings rows and jobs');
 	is( in_db(
 			'untriggered', q{select string_agg(distinct tgenabled::text, '') from pg_trigger
-			where tgrelid in ('qlog_dumped_queues'::regclass, '_qlog_dump_messages.backlog'::regclass)}),
+			where tgname <> 'empty' and tgrelid in ('qlog_dumped_queues'::regclass, 'qlog_dumped_messages'::regclass)}),
 		'A', 'the triggers still fire in every session');
 	like(
-		run_tool($node, qw(psql -XU web untriggered -c), 'alter table _qlog_dump_messages.backlog disable trigger all')->{errors},
+		run_tool($node, qw(psql -XU web untriggered -c), 'alter table qlog_dumped_messages disable trigger all')->{errors},
 		qr/must be owner/, 'an ordinary role is refused');
 	is( in_db(
 			'untriggered', q{create table backlog (id int references orders); alter table backlog disable trigger all;
@@ -49,13 +49,14 @@ subtest '--disable-triggers' => sub {
 };
 
 subtest 'a queue of another owner' => sub {
-	restore(migrated('taken', q{set role web; select queue_create('mail')}), '-a');
+	my $errors = restore(migrated('taken', q{set role web; select queue_create('mail')}), '-a')->{errors};
+
 	is(in_db('taken', $counts), '5|0', 'a role gets no messages by taking the name');
-	like(in_db('taken', q{select detail from qlog_health where finding = 'restore_incomplete'}),
-		qr/give it to role "Billing" with queue_owner.*give it back to role "web"/, 'qlog_health says what to do');
+	like($errors, qr/give it to role "Billing" with queue_owner.*give it back to role "web"/, 'the error says what to do');
+	like($errors, qr/add @messages_only\./, 'and how to finish the restore');
 	in_db('taken', q{select queue_owner('mail', '"Billing"')});
 	restore('taken', @messages_only);
-	is(in_db('taken', $counts) . findings_of($node, 'taken'), '5|5', 'that brings the messages');
+	is(in_db('taken', $counts), '5|5', 'that brings the messages');
 	in_db('taken', q{select queue_owner('mail', 'web')});
 	is(in_db('taken', q{set role web; select count(*) from queue_pop('mail', 9)}), 5, 'and the application gets them');
 
@@ -78,7 +79,7 @@ subtest 'the definitions come before the messages' => sub {
 	my $database = new_database($node, 'in_parts');
 	my $list = PostgreSQL::Test::Utils::tempdir() . '/list';
 	my @items = split /^/, run_tool($node, qw(pg_restore -l), $dump)->{output};
-	my $is_backlog = qr/TABLE DATA _qlog_dump_messages/;
+	my $is_backlog = qr/TABLE DATA public qlog_dumped_messages/;
 
 	append_to_file("$list.first", join '', grep { !/$is_backlog/ } @items);
 	append_to_file("$list.second", join '', grep { /$is_backlog/ } @items);
@@ -105,25 +106,39 @@ subtest 'the highest id of an import' => sub {
 };
 
 subtest 'a handler of the target' => sub {
-	my $warning = qr/a handler may run the restored jobs of queue "mail"/;
+	my $refusal = qr/ERROR: .* queue "mail"\n.*Its handler would run the jobs/;
 	my $handler = q{create function mail(payload json) returns void language sql
 		as 'update public.orders set is_mailed = true where id = payload::text::int';
 		select queue_create('mail'); select handler_set('mail', 'mail'%s);};
-	my $warns = sub {
-		my ($database, @options) = @_;
-		my $mark = -s $node->logfile;
 
-		restore($database, '-a', @options);
-		return $node->log_contains($warning, $mark);
-	};
+	like(restore(migrated('early', sprintf $handler, ''), '-a')->{errors}, $refusal, 'the restore fails');
+	is(restore('early', '-1', @messages_only)->{errors}, '', 'the hint finishes it');
+	is(restore(migrated('atomic', sprintf $handler, ''), qw(-a -1))->{errors}, '', 'a single transaction is safe');
+	ok($node->poll_query_until($_, 'select bool_and(is_mailed) from orders'), "$_: each job finds its row") foreach qw(early atomic);
+	is(restore(migrated('manual', sprintf $handler, ', workers => 0'), '-a')->{errors}, '', 'a handler without workers is no obstacle');
+	is(restore(migrated('paused', sprintf($handler, '') . q{select queue_pause('mail', 'pop')}), '-a')->{errors}, '', 'nor is a paused queue');
+};
 
-	ok($warns->(migrated('early', sprintf $handler, '')), "the server's log warns, whatever its level");
-	like(restore(migrated('told', sprintf $handler, ''), qw(-a -v))->{errors}, qr/WARNING: +$warning/, 'so does the session');
-	ok(!$warns->(migrated('atomic', sprintf $handler, ''), '-1'), 'a single transaction draws no warning');
-	ok($node->poll_query_until('atomic', 'select bool_and(is_mailed) from orders'), 'and each job finds its row');
-	ok(!$warns->(migrated('manual', sprintf $handler, ', workers => 0')), 'nor does a handler without workers');
-	ok(!$warns->(migrated('paused', sprintf($handler, '') . q{select queue_pause('mail', 'pop')})), 'or a paused queue');
-	ok(!$warns->(migrated('plain')), 'or a queue without a handler');
+subtest "the hint names the table whose queues were not filled" => sub {
+	my $both = q{select string_agg(queue || payload, ' ' order by queue) from qlog_messages};
+	my $setup = q{create extension pgmq; select pgmq.create('theirs'); select queue_create('ours');};
+	my %push = (pgmq => q{select pgmq.send('theirs', '%d');}, public => q{select queue_push('ours', '%d');});
+
+	in_db(new_database($node, 'pair'), $setup . join '', map { sprintf $_, 1 } values %push);
+	run_tool($node, qw(pg_dump -Fc pair -f), "$dump.both");
+	foreach my $schema (sort keys %push)
+	{
+		my @restore = ('pg_restore', '-d', "busy_$schema", "$dump.both");
+
+		in_db(new_database($node, "busy_$schema"), $setup . sprintf $push{$schema}, 2);
+		my $failed = run_tool($node, @restore, '--data-only');
+		my ($options, $truncate) = $failed->{errors} =~ /add (--.*?)\. (TRUNCATE \S+)/;
+
+		is($failed->{status}, 1, "$schema: a queue with a message fails the restore");
+		in_db("busy_$schema", $truncate);
+		is(run_tool($node, @restore, split ' ', $options)->{errors}, '', "$schema: the hint finishes it");
+		is(in_db("busy_$schema", $both), 'ours1 theirs1', "$schema: both queues have the dumped message");
+	}
 };
 
 subtest 'many queues, beside savepoints' => sub {

@@ -247,7 +247,7 @@ $node->stop;
 
 # Damage above the mark, in the file that is written to: recovery puts the queue out of service, and finds the place again at every
 # start until it is repaired. The WAL has message 10, which is of a joint entry, but not message 5.
-my $late = QlogNode->started('late', conf => [ "qlog.checkpoint_timeout = '1h'", 'qlog.snapshot_interval = 0', 'qlog.compression_level = 0' ]);
+my $late = QlogNode->started('late', conf => [ "qlog.checkpoint_timeout = '1h'", 'qlog.debug_snapshots = off', 'qlog.compression_level = 0' ]);
 $late->sql(q{create table t(n int); select queue_create('e'); select queue_create('f')});
 $late->stop;
 $late->start;

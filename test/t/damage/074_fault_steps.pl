@@ -12,7 +12,7 @@ use Test::More;
 QlogNode::plain_layout();
 
 my $node = QlogNode->started('main',
-	conf => [ "qlog.segment_size = '1MB'", "qlog.checkpoint_timeout = '50ms'", "qlog.snapshot_interval = 0", 'qlog.scrub_interval = 0', "qlog.scrub_rate = '1GB'",
+	conf => [ "qlog.segment_size = '1MB'", "qlog.checkpoint_timeout = '50ms'", "qlog.debug_snapshots = off", 'qlog.scrub_interval = 0', "qlog.scrub_rate = '1GB'",
 		'qlog.compression_level = 0' ]);
 my $dir = $node->qlog_dir;
 

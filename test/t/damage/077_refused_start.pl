@@ -12,7 +12,7 @@ use Test::More;
 QlogNode::plain_layout();
 
 my $node = QlogNode->started('main',
-	conf => [ "qlog.checkpoint_timeout = '1h'", 'qlog.snapshot_interval = 0', 'qlog.compression_level = 0' ]);
+	conf => [ "qlog.checkpoint_timeout = '1h'", 'qlog.debug_snapshots = off', 'qlog.compression_level = 0' ]);
 my $dir = $node->qlog_dir;
 
 sub shown { return $node->sql("select coalesce(string_agg(payload #>> '{}', ',' order by \"position\"), '') from queue_peek('$_[0]', 'p', batch => 1000)") }

@@ -64,7 +64,7 @@ $node->sql(q{select queue_drop('keyed'); drop foreign table keyed_copy; create d
 	select queue_push('long', '@{[ $N + 1 ]}', 'ann', delay => '4 s'), queue_create('imported');
 	select queue_release(lease_id, delay => '5 s') from queue_pop('long');
 	select count(queue_import('imported', m, null)) from queue_export('long') m");
-system_or_bail('pg_dump', '--include-foreign-data=queue_copy', '-f', $dump, '-d', $node->connstr('postgres'));
+system_or_bail('pg_dump', '-f', $dump, '-d', $node->connstr('postgres'));
 $node->safe_psql('early', "\\i $dump");
 my $in_order = join ' ', 1 .. $N + 1;
 ok(delivered('long', 'ann', $N + 1) eq $in_order, 'the original delivers in order');

@@ -45,7 +45,7 @@ is($node->sql(q{select queue, count(*) from qlog_messages where queue like 'load
 $node->sql('delete from qlog_messages; create database restored');
 
 my $dump = PostgreSQL::Test::Utils::tempdir() . '/dump.sql';
-system_or_bail('pg_dump', '--include-foreign-data=queue_copy', '-f', $dump, $node->connstr('postgres'));
+system_or_bail('pg_dump', '-f', $dump, $node->connstr('postgres'));
 $node->safe_psql('restored', slurp_file($dump));
 foreach my $database (qw(postgres restored))
 {

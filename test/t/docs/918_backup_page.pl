@@ -9,17 +9,19 @@ use QlogPage;
 use Test::More;
 
 my $node = QlogNode->started('main', init => { allows_streaming => 1 }, conf => ['fsync = off']);
-my ($dump, $command) = page_blocks('doc/operations/backup.md', 'sh');
+my ($dump, $staging, $finish, $command) = page_blocks('doc/operations/backup.md', 'sh');
 my ($repeat) = page_blocks('doc/reference/dumps.md', 'sh');
 
 $node->sql('create database shop');
 $node->safe_psql('shop', q{create extension qlog; select queue_push('mail', '"dumped"')});
-foreach my $block ($dump, $repeat)
+foreach my $block ($dump, $staging, $repeat, $finish)
 {
 	local @ENV{qw(PGHOST PGPORT)} = ($node->host, $node->port);
 	ok(IPC::Run::run([ 'sh', '-ec', $block->{code} ], '<', \undef, init => sub { chdir $node->backup_dir or die $! }), "$block->{place} runs");
 	is($node->safe_psql('restored', 'select payload from qlog_messages'), '"dumped"', 'the restored database has the message once');
 }
+
+is($node->safe_psql('staging', 'select count(*), (select count(*) from qlog_messages) from qlog_queues'), '1|0', 'the copy for staging has the queue, but no message');
 
 $node->sql(q{create role copier login replication; select queue_push('mail', '"hello"')});
 {

@@ -96,7 +96,7 @@ is($standby->sql("$ticks where name = 'here'"), 'here||||', 'and none for a queu
 is($standby->sql($findings), $dead, 'it has the finding too');
 
 my $dump = $node->basedir . '/dump.sql';
-system_or_bail('pg_dump', '-f', $dump, '-d', $node->connstr('postgres'));
+system_or_bail('pg_dump', '--exclude-table-data=*.qlog_dumped_messages', '-f', $dump, '-d', $node->connstr('postgres'));
 $node->sql('create database restored');
 $node->safe_psql('restored', "set client_min_messages = error;\n\\i $dump");
 is($node->safe_psql('restored', "$ticks where name = 'broken'"), 'broken||||', 'after a restore without the messages, a dead tick does not pass for done');

@@ -123,7 +123,7 @@ sub move_by_dump
 	sql($_) foreach 'alter system set qlog.max_handler_workers = 0', 'select pg_reload_conf()';
 	await(q{select count(*) = 0 from pg_stat_activity where backend_type ~ '^qlog' and datname is not null});
 	my $before = sql($counts);
-	system_or_bail('pg_dump', @server, '-Fc', '--include-foreign-data=queue_copy', '-f', $file, $database);
+	system_or_bail('pg_dump', @server, '-Fc', '-f', $file, $database);
 	sql($_) foreach 'create database copy', 'grant create on database copy to app', 'alter system reset qlog.max_handler_workers', 'select pg_reload_conf()';
 	system_or_bail('pg_restore', @server, '--exit-on-error', '-d', 'copy', $file);
 

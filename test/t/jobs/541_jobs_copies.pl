@@ -4,6 +4,7 @@ use strict;
 use warnings;
 
 use PostgreSQL::Test::Utils;
+use QlogExactDump;
 use QlogNode;
 use QlogPage;
 use Test::More;
@@ -36,7 +37,7 @@ is(scalar(() = $before =~ /^previews/mg), 4, 'there are outcomes to lose');
 
 $node->sql('create role dumper in role pg_read_all_data; create database restored owner app');
 local @ENV{qw(PGHOST PGPORT)} = ($node->host, $node->port);
-command_ok([ 'pg_dump', '--role=dumper', '-Fc', '-f', "$dir/dump", 'shop' ], 'pg_read_all_data can dump');
+command_ok([ 'pg_dump', '--role=dumper', WITHOUT_MESSAGES, '-Fc', '-f', "$dir/dump", 'shop' ], 'pg_read_all_data can dump');
 command_ok([ 'pg_restore', '--exit-on-error', '-j2', '-d', 'restored', "$dir/dump" ], 'the dump is restored');
 is(as_app('restored', $outcomes), $before, 'with its outcomes');
 is(as_app('restored', $members), 'open|{done,stranded,stranded}', 'a flow waits for the messages that were left behind');

@@ -12,6 +12,7 @@ use warnings;
 use IPC::Run ();
 use List::Util qw(shuffle);
 use PostgreSQL::Test::Utils;
+use QlogExactDump;
 use QlogNode;
 use QlogWaiting;
 use QlogWire;
@@ -96,14 +97,14 @@ sub random_flow
 	return "with new as (insert into flow select flow_open('after', on_failure => '$on_failure'), $is_doomed returning flow) select 1 $members from new;";
 }
 
-# Restores a dump in parallel, while a worker of the copy runs upkeep. At least one flow is open, with a member that has not run.
+# Restores a dump without messages in parallel, while a worker of the copy runs upkeep. At least one flow is open, with a member that has not run.
 sub restore_ok
 {
 	my $file = PostgreSQL::Test::Utils::tempdir . '/dump';
 	my @server = ('-h', $node->host, '-p', $node->port);
 	my $flow = $node->sql("select f from flow_open('after', on_failure => 'continue') f, flow_push(f, 'brief', '1', delay => '1 h') m where m is not null");
 
-	system_or_bail('pg_dump', @server, '-Fc', '-f', $file, 'postgres');
+	system_or_bail('pg_dump', @server, WITHOUT_MESSAGES, '-Fc', '-f', $file, 'postgres');
 	$node->sql($_) foreach "select flow_cancel('$flow')", 'drop database if exists copy with (force)', 'create database copy';
 	my $worker = QlogWire->to($node, dbname => 'copy');
 	my $restore = IPC::Run::start([ 'pg_restore', @server, '--exit-on-error', '-j3', '-d', 'copy', $file ], '<', \undef, '2>', \my $errors);

@@ -34,18 +34,17 @@ in_db('shop', qq{$install; select queue_create('after'), queue_create('parts', '
 	select flow_push_batch(flow, 'parts', '{5,6}', headers => array['{"zero": "\\u0000"}', null]) from flows where name = 'continue';
 	commit;
 	select flow_push(flow, 'parts', '3', dedup_id => 'key', on_duplicate => 'replace') from flows where name = 'hold';
-	create foreign table parts_copy (payload json, partition text, dedup_id text, headers json) server queue_copy options (queue 'parts');
 	} . sprintf $work, 2);
 
 command_ok([ qw(pg_dump -U app --schema-only --exclude-table=flows -f), "$dir/schema", 'shop' ], 'the owner of the database can dump its schema');
-command_ok([ qw(pg_dump -Fc --include-foreign-data=queue_copy -f), "$dir/dump", 'shop' ], 'a dump with messages');
+command_ok([ qw(pg_dump -Fc -f), "$dir/dump", 'shop' ], 'a dump with messages');
 my ($list) = run_command([ 'pg_restore', '-l', "$dir/dump" ]);
 
 # A parallel restore commits these tables in any order. Here upkeep runs after each of them.
 my @orders = (
-	[qw(flows known_queues qlog_dumped_queues members parts_copy outcomes)],
-	[qw(qlog_dumped_queues known_queues members flows outcomes parts_copy)],
-	[qw(parts_copy flows members outcomes known_queues qlog_dumped_queues)]);
+	[qw(flows known_queues qlog_dumped_queues members qlog_dumped_messages outcomes)],
+	[qw(qlog_dumped_queues known_queues members flows outcomes qlog_dumped_messages)],
+	[qw(qlog_dumped_messages flows members outcomes known_queues qlog_dumped_queues)]);
 foreach my $n (0 .. $#orders)
 {
 	my $db = "restored_$n";

@@ -4,6 +4,7 @@ use strict;
 use warnings;
 
 use PostgreSQL::Test::Utils;
+use QlogExactDump;
 use QlogHistory;
 use QlogNode;
 use QlogRelease qw(old_jobs with_old_jobs);
@@ -81,7 +82,7 @@ is(scalar(() = $before =~ /^parts\|/mg), 8, 'there are outcomes and a report to 
 
 # A dump relies on the names that upkeep has noted.
 with_old_jobs($node, 'postgres', 'select _qlog_jobs.upkeep_step(1)');
-system_or_bail('pg_dump', '-Fc', '-f', "$dir/dump", 'postgres');
+system_or_bail('pg_dump', WITHOUT_MESSAGES, '-Fc', '-f', "$dir/dump", 'postgres');
 my $dumped = with_old_jobs($node, 'postgres', "$outcomes; $flows");
 foreach my $db (qw(parallel triggerless))
 {

@@ -4,6 +4,7 @@ use strict;
 use warnings;
 
 use PostgreSQL::Test::Utils;
+use QlogExactDump;
 use QlogNode;
 use Test::More;
 
@@ -47,10 +48,11 @@ my $resumed = '1: 2: 2:a=20 3:early=30';
 my $send = q{select job_send('long', id, 'go', '11') from waiting};
 is(in_db('shop', $look), $resumed, 'the original resumes its jobs');
 
-command_ok([ qw(pg_dump -Fc --include-foreign-data=queue_copy -f), "$dir/dump", 'shop' ], 'a dump with messages');
+command_ok([ qw(pg_dump -Fc -f), "$dir/dump", 'shop' ], 'a dump with messages');
 my ($list) = run_command([ 'pg_restore', '-l', "$dir/dump" ]);
 
 # A parallel restore commits these tables in any order. Here a worker and upkeep run after each of them.
+# Through long_copy, the dump of an earlier release gives the messages new ids.
 my @orders = ([qw(long_copy qlog_dumped_queues known_queues steps waiting)], [qw(waiting steps qlog_dumped_queues known_queues long_copy)]);
 foreach my $n (0 .. $#orders)
 {
@@ -63,6 +65,7 @@ foreach my $n (0 .. $#orders)
 	{
 		append_to_file("$dir/$db.$table", join '', grep { /TABLE DATA \S+ $table / } split /^/, $list);
 		system_or_bail('pg_restore', '--exit-on-error', '-L', "$dir/$db.$table", '-d', $db, "$dir/dump");
+		in_db($db, foreign_rows($node, 'shop', $table)) if $table eq 'long_copy';
 		in_db($db, 'call job_upkeep()');
 		$seen{$_} = 1 foreach in_db($db, "$look where exists (select from qlog_queues)") =~ /:(\S*)/g;
 	}
@@ -74,7 +77,7 @@ foreach my $n (0 .. $#orders)
 }
 
 # The second restore must keep the first id.
-command_ok([ qw(pg_dump -Fc --include-foreign-data=queue_copy -f), "$dir/again", 'restored_0' ], 'a dump of the copy');
+command_ok([ qw(pg_dump -Fc -f), "$dir/again", 'restored_0' ], 'a dump of the copy');
 $node->sql('create database again');
 system_or_bail('pg_restore', '-j2', '-d', 'again', "$dir/again");
 
@@ -97,7 +100,7 @@ in_db('again', q{select queue_reject(lease_id, array[message_id]) from queue_pop
 is(in_db('again', "select job_restart('long', id) from waiting; $look"), "t\n1:", 'a restart takes the old id too');
 
 # These copies have the records, but no messages.
-command_ok([ qw(pg_dump -Fc -f), "$dir/bare", 'shop' ], 'a dump without messages');
+command_ok([ qw(pg_dump -Fc -f), "$dir/bare", WITHOUT_MESSAGES, 'shop' ], 'a dump without messages');
 $node->sql($_) foreach 'create database bare', 'create database imported', 'create database clone template shop';
 system_or_bail('pg_restore', '-d', $_, "$dir/bare") foreach 'bare', 'imported';
 foreach my $db ('bare', 'clone')

@@ -1,9 +1,10 @@
-# A dump can keep the ids of messages. No dump or export parks a job, or lets it repeat its steps without a warning.
+# A dump keeps the ids of messages. No dump or export parks a job, or lets it repeat its steps without a warning.
 
 use strict;
 use warnings;
 
 use PostgreSQL::Test::Utils;
+use QlogExactDump;
 use QlogNode;
 use Test::More;
 
@@ -40,6 +41,15 @@ sub restore
 	return system_or_bail('pg_restore', '--exit-on-error', '-d', $db, "$dir/$db");
 }
 
+# Restores what an earlier release has dumped through these foreign tables.
+sub restore_old
+{
+	my ($db, @tables) = @_;
+
+	$node->sql("create database $db");
+	return in_db($db, old_dump($node, 'shop', @tables));
+}
+
 sub key_goes_on_ok
 {
 	my ($db) = @_;
@@ -66,7 +76,11 @@ in_db('shop', q{select queue_push('orders', '"twin"', 'twins'), queue_push('orde
 	select queue_push('numbered', '1'), queue_push('numbered', '2');
 	select queue_pop('numbered', auto_ack => true)});
 
-restore('with_ids', '--include-foreign-data=queue_copy');
+restore('whole');
+is(warnings_of('whole', 'select qlog_finish_move()'), '', 'a dump has the steps of each job');
+is(in_db('whole', $messages), in_db('shop', $messages), 'and each job in its state');
+
+restore_old('with_ids', qw(numbered_copy orders_copy));
 is(in_db('with_ids', $ids), in_db('shop', $ids), 'a dump keeps the ids');
 is(in_db('with_ids', "select queue_push('orders', '0', 'key', dedup_id => 'two') in (select message_id from qlog_messages where dedup_id = 'two')"), 't', 'and the dedup ids');
 like(warnings_of('with_ids', 'select qlog_finish_move()'), qr/the steps of 1 job of/, 'the steps of the dead job find no message');
@@ -76,12 +90,12 @@ is(work('with_ids', 'twins'), 'charged', 'its twin does not get them');
 my $next_number = "select right(queue_push('numbered', '3')::text, 2)";
 is(in_db('with_ids', $next_number), '03', 'a numbered queue goes on after its restored numbers');
 $node->sql('create database at_once');
-command_checks_all([ 'pg_restore', '--single-transaction', '-d', 'at_once', "$dir/with_ids" ], 0, [], [qr/\A(?!.*no numbers)/s], 'a restore does not miss the numbers');
+command_checks_all([ 'pg_restore', '--single-transaction', '-d', 'at_once', "$dir/whole" ], 0, [], [qr/\A(?!.*no numbers)/s], 'a restore does not miss the numbers');
 $node->restart;
 is(in_db('at_once', $next_number), '03', 'and the counter lasts');
 
 in_db('shop', 'alter foreign table orders_copy drop column message_id');
-restore('new_ids', '--include-foreign-data=queue_copy');
+restore_old('new_ids', 'orders_copy');
 warnings_of('new_ids', 'select qlog_finish_move()');
 key_goes_on_ok('new_ids');
 like(warnings_of('shop', 'select * from orders_copy'), qr/WARNING:  queue "orders" has long jobs/, 'any other reader of the table is warned');
@@ -92,7 +106,7 @@ like(warnings_of('shop', "select * from queue_export('orders', dead_letters => t
 is(warnings_of('shop', "select * from queue_export('orders', 'twins')"), '', 'but only if it has any');
 
 my $import = "create table incoming of qlog_export_row;\n\\copy incoming from '$dir/export'\nselect queue_import('orders', m, null) from incoming m order by ordinal";
-restore('with_steps');
+restore('with_steps', WITHOUT_MESSAGES);
 unlike(warnings_of('with_steps', "$import; select qlog_finish_move()"), qr/without its steps/, 'an import that finds the steps does not warn');
 key_goes_on_ok('with_steps');
 
@@ -111,7 +125,7 @@ foreach my $group ('', 'g')
 
 	in_db('shop', "select job_wait_for($job, 'paid', '3 days'); select job_suspend($job, 'paid')");
 }
-restore('two_groups', '--include-foreign-data=queue_copy');
+restore_old('two_groups', 'shared_copy');
 warnings_of('two_groups', 'select qlog_finish_move()');
 is(in_db('two_groups', "select job_send('shared', '$shared', 'paid', consumer_group => 'g')"), 'sent', 'a restored job of two groups takes an event');
 $node->poll_query_until('two_groups', "select count(*) = 2 from qlog_messages where queue = 'shared' and position is not null") or die 'the job does not wake';

@@ -4,6 +4,7 @@ use strict;
 use warnings;
 
 use PostgreSQL::Test::Utils;
+use QlogExactDump;
 use QlogNode;
 use QlogRelease qw(old_jobs);
 use Test::More;
@@ -53,10 +54,10 @@ my ($commands) = $node->sql($check) =~ /^warning\|As a superuser, run: (ALTER EV
 ok($commands, 'qlog_check_setup finds what would fail pg_upgrade');
 is($node->sql("$commands $check"), 'ok|', 'and its commands mend that');
 
-# A restore holds the open flow.
+# A restore without messages holds the open flow.
 my $dump = PostgreSQL::Test::Utils::tempdir . '/dump';
 $node->sql('create database restored');
-system_or_bail('pg_dump', '-Fc', '-f', $dump, 'postgres');
+system_or_bail('pg_dump', WITHOUT_MESSAGES, '-Fc', '-f', $dump, 'postgres');
 system_or_bail('pg_restore', '--no-owner', '--no-privileges', '-d', 'restored', $dump);
 like(($node->psql('restored', q{select queue_pop('parts')}))[2], qr/WARNING:  queue "parts" was moved here.*flows .* held until qlog_finish_move/s,
 	'the warning at first use names the held flows');

@@ -5,6 +5,7 @@ use strict;
 use warnings;
 
 use PostgreSQL::Test::Utils;
+use QlogExactDump;
 use QlogNode;
 use QlogRelease qw(old_jobs with_old_jobs);
 use QlogWire;
@@ -127,7 +128,7 @@ my $look = q{select string_agg(look, '; ' order by payload::text) from qlog_mess
 my $stored = "$compensated; ship retrying; ship failed";
 is($node->sql($look), $stored, 'after a crash, a failure is stored unless its job is dead');
 
-# This dump gives the messages new ids.
+# This dump of an earlier release gives the messages new ids.
 $node->sql(q{create foreign table long_copy (payload json, payload_bytes bytea, partition text, dedup_id text, headers json, deliver_at timestamptz)
 	server queue_copy options (queue 'long');
 	create function resume(m qlog_message) returns void language plpgsql as $$
@@ -136,7 +137,7 @@ $node->sql(q{create foreign table long_copy (payload json, payload_bytes bytea, 
 		perform job_give_up(m.lease_id, m.message_id, 'ship');
 	end $$});
 $node->sql('create database copy');
-system_or_bail('sh', '-ec', 'pg_dump --include-foreign-data=queue_copy postgres | psql -X -q -v ON_ERROR_STOP=1 copy >/dev/null');
+$node->safe_psql('copy', old_dump($node, 'postgres', 'long_copy'));
 sub in_copy { return $node->safe_psql('copy', @_) }
 in_copy(q{select handler_set('long', 'resume', workers => 0); call handler_run('long')});
 is(in_copy(q{select count(*) from qlog_messages where queue = 'long' and last_error is not null}), 0, 'a handler puts a held job off, at no attempt');

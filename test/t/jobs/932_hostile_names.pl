@@ -106,7 +106,7 @@ sub routes
 {
 	my ($extension) = @_;
 	my @scripts = map { [ split /--/, (/--([\d.-]+)\.sql$/)[0] // '' ] } glob "$folder/$extension--*.sql";
-	my %versions = map { $_ => pack 'n*', split /\./ } map { @$_ } @scripts;
+	my %versions = map { $_ => pack 'n*', split /[.-]/ } map { @$_ } @scripts;
 	my @chain = sort { $versions{$a} cmp $versions{$b} } keys %versions;
 
 	return ([ @chain[ 0, -1 ] ], [ $chain[-1] ]) if $extension eq 'qlog_jobs';
@@ -263,7 +263,7 @@ sub work_with_dumps
 		   values ('message', '$queue', 1, '01900000-0000-7000-8000-000000000001', 'ready', '2024-01-01')},
 		q{insert into _qlog_dump_messages.backlog (kind, details) values ('end', '{"messages": 1}')},
 		'table public.qlog_health',
-		'select public.qlog_check_setup(), _qlog_dump_messages.dump()');
+		'select public.qlog_check_setup()');
 
 	run($round->{app}, 'create schema _qlog_dump_messages');
 	is(worker()->query($install)->{error}, '42P06', 'the script does not adopt a schema of the role');

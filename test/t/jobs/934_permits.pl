@@ -112,7 +112,7 @@ sub restore_as
 {
 	my ($copy, $database) = @_;
 
-	system_or_bail('pg_dump', '-Fc', '--include-foreign-data=queue_copy', '-f', $dump, $database);
+	system_or_bail('pg_dump', '-Fc', '-f', $dump, $database);
 	$node->sql("create database $copy");
 	system_or_bail('pg_restore', '--exit-on-error', '-d', $copy, $dump);
 	$node->safe_psql($copy, 'select qlog_finish_move()');

@@ -39,7 +39,7 @@ foreach my $version (@versions)
 		my $db = "v$version" =~ tr/./_/r;
 
 		$node->sql("create database $db");
-		$node->safe_psql($db, old_jobs($node, $version, 'cascade') . q{; create extension qlog_dump_messages;
+		$node->safe_psql($db, old_jobs($node, $version, 'cascade') . q{;
 			grant execute on all functions in schema _qlog_jobs to app;
 			select queue_create(q), queue_grant(q, 'app', 'all') from unnest('{parts, after, spare}'::text[]) q});
 

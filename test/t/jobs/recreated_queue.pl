@@ -4,6 +4,7 @@ use strict;
 use warnings;
 
 use PostgreSQL::Test::Utils;
+use QlogExactDump;
 use QlogNode;
 use QlogRelease qw(old_jobs with_old_jobs without_jobs);
 use Test::More;
@@ -183,10 +184,10 @@ subtest 'a hold that only a worker meets' => sub {
 
 subtest 'a hold after a restore' => sub {
 	my $query = q{select queue, hint ~ 'qlog_finish_move' from qlog_health where finding = 'jobs_held'};
-	local @ENV{qw(PGHOST PGPORT)} = ($node->host, $node->port);
 
+	# The dump of an earlier release gives the messages new ids.
 	$node->sql('create foreign table everything (queue text, payload json) server queue_copy; create database copy');
-	system_or_bail('sh', '-ec', 'pg_dump --include-foreign-data=queue_copy postgres | psql -Xq -v ON_ERROR_STOP=1 copy');
+	$node->safe_psql('copy', old_dump($node, 'postgres', 'everything'));
 	is($node->safe_psql('copy', $query), 'second|t', 'is reported for the queue with steps');
 	$node->safe_psql('copy', 'select qlog_finish_move()');
 	is($node->safe_psql('copy', $query), '', 'until the move is finished');

@@ -49,8 +49,8 @@ is($node->sql(q{select has_schema_privilege('team', 'public', 'create with grant
 # ---- A schema that a superuser has renamed, or its owner under an older library
 
 like(told('alter schema pgmq rename to aside'), qr/WARNING:.*"pgmq" does not work.*back to pgmq\./s, 'a rename warns');
-is($node->sqlstate('select aside._dump_messages()'), '55000', 'pgmq then does not run as a superuser');
-is(told('alter schema aside rename to pgmq; select pgmq._dump_messages()'), '', 'until the name is back');
+is($node->sqlstate(q{select aside.validate_queue_name('x')}), '55000', 'pgmq then does not run as a superuser');
+is(told(q{alter schema aside rename to pgmq; select pgmq.validate_queue_name('x')}), '', 'until the name is back');
 is(told(q{alter schema qlog rename to aside; select aside.schedule_drop('q', 'a') from aside.queue_create('q');
 	alter schema aside rename to qlog}), '', 'qlog itself works under any name');
 

@@ -11,12 +11,10 @@ use Test::More;
 
 my $node = hints_server('client_min_messages = error');
 my $q = $QlogHints::QUEUE;
-my $dump = PostgreSQL::Test::Utils::tempdir() . '/shop.dump';
 
 $node->sql(
 	q{create role keeper; alter database postgres owner to keeper; create database shop owner app;
-	create role importer; create table saved (m qlog_export_row); grant all on saved to public;
-	create extension qlog_dump_messages});
+	create role importer; create table saved (m qlog_export_row); grant all on saved to public});
 
 sub in_shop { return $node->safe_psql('shop', $_[0]) }
 
@@ -33,40 +31,6 @@ sub payloads
 	return $node->sql(
 		"select string_agg(payload::text, ' ' order by payload::text) from qlog_messages where queue = $_[0]");
 }
-
-subtest 'restore_incomplete' => sub {
-	my $named = q{select string_agg(queue, ' ' order by queue) from qlog_health where finding = 'restore_incomplete'};
-	my @queues = ($q, q{'spare'}, q{'whole'});
-
-	in_shop('create extension qlog_dump_messages cascade');
-	in_shop("set role app; select queue_push($_, '7'), queue_push($_, '8')") foreach @queues;
-	tool_ok(qw(pg_dump -Fc -f), $dump, 'shop');
-
-	# A queue that has unfinished messages is left out.
-	stage();
-	as('app', "select queue_push($_, '1')") foreach @queues[ 0, 1 ];
-	tool_ok(qw(pg_restore -d postgres), $dump);
-	is(as('watcher', $named), "o'q spare", 'two queues are left out');
-	produces_ok();
-
-	my $hint = hint_of('restore_incomplete');
-	my ($command) = $hint =~ /^Remove the cause, and run (pg_restore(?: --\S+)+)/;
-	my ($table) = $hint =~ /delete only the row with this problem from ([\w.]+)\.$/;
-
-	as('app', "select queue_pop($q, 2, auto_ack => true)");
-	spares_other('the command', sub { tool_ok(split(' ', $command), qw(-d postgres), $dump) });
-	is(join('/', map { payloads($_) } @queues), '7 8/1/7 8', 'it fills the empty queue, and doubles no message');
-	is(as('watcher', $named), 'spare', 'the finding of that queue ends');
-
-	my $delete = "delete from $table where queue = 'spare' and problem is not null";
-
-	is($node->sqlstate("set role watcher; $delete"), '42501', 'deleting the row needs more than pg_monitor');
-	harmless('it', sub { as('keeper', $delete) });
-	is(payloads(q{'spare'}), '1', 'the queue does without the dumped messages');
-	ended('restore_incomplete', 'with the row');
-	produces_ok();
-	in_shop('select queue_drop(queue) from qlog_queues');
-};
 
 # Finishes the staged queue's first job, and returns its step. A held job stays, and gives the SQLSTATE of its hold.
 sub steps_found
@@ -190,10 +154,10 @@ subtest 'copied_flows_held, and jobs_held after a restore' => sub {
 		(select held is not null from qlog_schedules where queue = 'idle')};
 
 	# The member of one flow is in the dump. That of the other is left behind. The messages get new ids.
-	as('app', "select queue_drop($q), queue_drop('spare')");
+	as('app', "select queue_drop($q)");
 	$node->sql('drop extension qlog_jobs; create extension qlog_jobs');
 	in_shop(
-		qq{drop extension qlog_dump_messages; create extension qlog_jobs; set role app;
+		qq{create extension qlog_jobs cascade; set role app;
 		select queue_create(name) from unnest(array['after', 'parts', 'spare', 'idle', $q]) name;
 		select flow_push(flow_open('after', '"brought"'), 'parts', '1');
 		select flow_push(flow_open('after', '"behind"', 'hold'), 'spare', '2');
@@ -203,8 +167,8 @@ subtest 'copied_flows_held, and jobs_held after a restore' => sub {
 		select handler_set('idle', 'job'), schedule_set('idle', 's', '1000 days');
 		create foreign table parts_copy (payload json, headers json) server queue_copy options (queue 'parts');
 		create foreign table jobs_copy (payload json, headers json) server queue_copy options (queue $q)});
-	tool_ok(qw(pg_dump --include-foreign-data=queue_copy -Fc -f), $dump, 'shop');
-	tool_ok(qw(pg_restore -d postgres), $dump);
+	my $script = old_dump($node, 'shop', qw(parts_copy jobs_copy));
+	tool_ok(qw(psql -Xq -v ON_ERROR_STOP=1 postgres), \$script);
 
 	like(hint_of('copied_flows_held'),
 		qr/owner of the database then calls qlog_finish_move\(\).* starts the copied handlers .* gives up/,

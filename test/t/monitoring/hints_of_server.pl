@@ -209,14 +209,12 @@ subtest 'server_down' => sub {
 $node->stop;
 
 # Each finding is staged. These causes of a finding cannot be:
-# - dump_incomplete for the gap "time_limit" needs a dump that lasts for 24 hours.
-# - dump_incomplete for the gap "memory" needs a machine whose memory is used up, which would hit the other tests.
 # - commit_waiting for a worker of Citus needs a server with Citus. citus/citus_two_phase covers it there.
 #
 # These findings end only with time or with a restart:
 # - unread_removed ends a day after the removal.
 # - jobs_held, if one follows its advice to wait, ends after a day. jobs/recreated_queue simulates that day.
-# - traces_dropped, and dump_incomplete on a standby, end with a restart.
+# - traces_dropped ends with a restart.
 my $staged = join '', map { slurp_file($_) } glob "$ENV{TEST_INPUTS}/test/t/monitoring/hints_of_*.pl";
 my $reference = slurp_file("$ENV{TEST_INPUTS}/doc/reference/server.md");
 

@@ -5,7 +5,6 @@ use strict;
 use warnings;
 
 use PostgreSQL::Test::Utils;
-use QlogExactDump;
 use QlogHints;
 use QlogLine;
 use Test::More;
@@ -96,34 +95,6 @@ subtest 'limit_checkpoint_store and pushes_refused' => sub {
 	harmless('raising it', sub { $node->sql("alter system set $setting = '1GB'; select pg_reload_conf()") });
 	ended($_, 'with a larger store') foreach qw(limit_checkpoint_store pushes_refused);
 	produces_ok();
-};
-
-subtest 'dump_incomplete: overtaken' => sub {
-	$node->sql('create extension qlog_dump_messages');
-	stage();
-
-	my $dump = do
-	{
-		local $ENV{PGOPTIONS} = '-c qlog.debug_stop=dump-before-cut';
-		IPC::Run::start([ 'pg_dump', $node->connstr('postgres') ], '>', \my $output);
-	};
-
-	# The server remembers the order of 16,384 commits.
-	$node->wait_for_log(qr/stopped at "dump-before-cut"/);
-	as('app',
-		"do \$\$ begin for n in 1 .. 17000 loop
-			insert into orders values (n); perform queue_push($q, '1'); commit;
-		end loop; end \$\$");
-	append_to_file($node->data_dir . '/pgsql_tmp.qlog_go_on', '');
-	$dump->finish;
-	like(hint_of('dump_incomplete'), qr/^Repeat the dump\. A complete dump ends this finding/, 'the hint');
-
-	my @rows;
-
-	harmless('the next dump', sub { @rows = rows_of(run_tool($node, qw(pg_dump postgres))->{output}) });
-	is(scalar(grep { $_->{kind} eq 'message' } @rows), $node->sql('select count(*) from qlog_messages'),
-		'it has all messages');
-	ended('dump_incomplete', 'with it');
 };
 
 $node->stop;

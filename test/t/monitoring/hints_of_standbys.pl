@@ -17,7 +17,6 @@ my $node = hints_server(@QlogHints::PRIMARY, 'qlog.checkpoint_timeout = 100ms');
 my $q = $QlogHints::QUEUE;
 my $aside = PostgreSQL::Test::Utils::tempdir();
 
-$node->sql('create extension qlog_dump_messages');
 stage();
 push_many(2);
 $node->sql('select qlog_checkpoint(true)');
@@ -117,18 +116,6 @@ subtest 'follower_behind' => sub {
 	harmless('mending the device', sub { $standby->fault('') });
 	$standby->poll_sql('select state from qlog_stat_follower', 'following');
 	caught_up('follower_behind', 'with the fault');
-};
-
-subtest 'dump_incomplete: standby' => sub {
-	my @rows;
-
-	run_tool($standby, qw(pg_dump postgres));
-	like(on_server($standby, sub { hint_of('dump_incomplete') }), qr/^Dump the primary\..* until this standby restarts\.$/, 'the hint');
-	harmless('that dump', sub { @rows = rows_of(run_tool($node, qw(pg_dump postgres))->{output}) });
-	is(scalar(grep { $_->{kind} eq 'message' } @rows), $node->sql('select count(*) from qlog_messages'),
-		'it has all messages');
-	$standby->restart;
-	caught_up('dump_incomplete', 'with a restart');
 };
 
 # Stops the standby, runs code that spoils its files, and starts it. Returns the hint that it then gives.

@@ -3,6 +3,7 @@
 use strict;
 use warnings;
 
+use PostgreSQL::Test::Utils;
 use QlogNode;
 use Test::More;
 
@@ -41,8 +42,8 @@ $node->sql("$traps create schema qlog; create extension qlog schema qlog; set se
 gives(q{set search_path = trap, pg_catalog; select pgmq.create('t'), pgmq.create_partitioned('u'), pgmq.bind_topic('#', 't');
 	select pgmq.enable_notify_insert('t'), pgmq.update_notify_insert('t', 1), pgmq.create_fifo_indexes_all(), pgmq.detach_archive('t');
 	select pgmq.send_topic('a', '1'); select * from pgmq.send_batch_topic('a', '{2}'); select pgmq.archive('t', 1), pgmq.unbind_topic('#', 't');
-	select queue_length from pgmq.metrics_all(); select count(*) from pgmq._dump_messages(); select pgmq.convert_archive_partitioned('none');
-	select pgmq.drop_queue('t'), pgmq.drop_queue('u', true)}, '1 t|2 t|t 1 0 3 t|t', 'no function falls for the search path');
+	select queue_length from pgmq.metrics_all(); select pgmq.convert_archive_partitioned('none');
+	select pgmq.drop_queue('t'), pgmq.drop_queue('u', true)}, '1 t|2 t|t 1 0 t|t', 'no function falls for the search path');
 
 # Creating and dropping
 my $parts = q{select (select count(*) from pgmq.meta), (select count(*) from qlog.qlog_queues),
@@ -130,7 +131,7 @@ $node->sql(q{create role maker; create role app; create role monitor in role pg_
 fails('42501', q{set role maker; select pgmq.create('p')});
 gives(q{grant create on database postgres to maker; set role maker; select pgmq.create('p'); select pgmq.send('p', '1')}, '1', 'the creator may send');
 fails('42501', map { "set role app; select pgmq.$_" } q{send('p', '1')}, q{read('p', 0, 1)}, q{archive('p', 1)}, q{metrics('p')}, q{purge_queue('p')},
-	q{drop_queue('p')}, q{create('p')}, q{_dump_messages()}, q{_set_last_id('p', 9)}, q{_queue_drop('p', false)});
+	q{drop_queue('p')}, q{create('p')}, q{_set_last_id('p', 9)}, q{_queue_drop('p', false)});
 gives(q{grant insert on pgmq.q_p to app; set role app; select pgmq.send('p', '2')}, '2', 'INSERT is enough to send');
 gives(q{grant select, insert, update, delete on all tables in schema pgmq to app; set role app; select msg_id from pgmq.read('p', 60, 1);
 	select pgmq.archive('p', 1), pgmq.delete('p', 2); select total_messages from pgmq.metrics('p')}, '1 t|t 2', 'the usual grant is enough to consume');
@@ -156,9 +157,9 @@ $node->sql(q{select pgmq.send('o', '3'); select qlog.queue_set('o', 'retention',
 	select pg_reload_conf()});
 ok($node->poll_sql('select count(*) = 0 from pgmq.q_o'), 'retention removes a message');
 
-gives(q{alter schema pgmq rename to aside; select qlog.queue_drop('o'); alter schema aside rename to pgmq;
-	select count(*) from pgmq._dump_messages() where queue_name in ('o', 'all'); select pgmq.create('o');
-	select pgmq.send('o', '1')}, 't 10 1', 'a table whose queue was dropped fails no dump, and gets a new one');
+gives(q{alter schema pgmq rename to aside; select qlog.queue_drop('o'); alter schema aside rename to pgmq}, 't', 'a queue is dropped without its table');
+command_ok([ 'pg_dump', '-f', '/dev/null', '--no-sync', $node->connstr('postgres') ], 'that table fails no dump');
+gives(q{select pgmq.create('o'); select pgmq.send('o', '1')}, '1', 'and gets a new queue');
 gives(q{select qlog.queue_create('own', '{"numbered": true}'); begin; drop extension pgmq cascade; rollback; select count(*) from pgmq.q_all},
 	't 9', 'a drop of the extension that is rolled back keeps the messages');
 gives(q{drop extension pgmq cascade; select queue from qlog.qlog_queues where queue in ('all', 'o', 'own');

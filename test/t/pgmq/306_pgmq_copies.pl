@@ -44,9 +44,11 @@ is(restored('bare', ['--schema-only'], []), '', 'a dump of the schema is restore
 is($node->safe_psql('bare', q{set role alice; select pgmq.send('empty', '1')}), 1, 'and its queues work');
 is((run_command([ qw(pg_restore -a -t topic_bindings -t notify_insert_throttle -d), $node->connstr('bare'), "$dump.whole" ]))[1], '',
 	'bindings may arrive before their queues, as in a parallel restore');
-like(restored('untriggered', [], [qw(--section=pre-data)]) . (run_command([ qw(pg_restore -a --disable-triggers -d), $node->connstr('untriggered'), $dump ]))[1],
-	qr/restore_without_disable_triggers/, 'a restore without triggers does not lose messages silently');
-like((run_command([ qw(pg_restore -a -t _dumped_messages -d), $node->connstr('whole'), $dump ]))[1], qr/has given out the id 1 already/,
+is(restored('untriggered', [], [qw(--section=pre-data)]) . (run_command([ qw(pg_restore -a --disable-triggers -d), $node->connstr('untriggered'), $dump ]))[1],
+	'', 'a restore without triggers has no complaint');
+system_or_bail(qw(pg_restore --section=post-data -d), $node->connstr('untriggered'), $dump);
+is(pgmq_contents($node, 'untriggered'), $contents, 'and brings the messages');
+like((run_command([ qw(pg_restore -a -t qlog_dumped_messages -d), $node->connstr('whole'), $dump ]))[1], qr/cannot restore the messages of queue/,
 	'a second restore does not double them');
 
 # The manual's recipe for a dump of the schema, with options that differ from those of a new table's queue.
@@ -94,6 +96,6 @@ $new->safe_psql('shop', 'select qlog.qlog_adopt(dry_run => false)');
 my $without_lease = sub { $_[0] =~ s/^(2\|1\|[^|]+\|)[^|]+/$1/mr };
 is($without_lease->(pgmq_contents($new, 'shop')), $without_lease->($contents), 'the upgraded database has the same contents');
 is($new->safe_psql('shop', q{select pgmq.send('Orders', '9'); select pgmq.create('more'); select pgmq.send('more', '1')}), "9\n\n1", 'and goes on');
-like((run_command([ 'pg_dump', $new->connstr('shop') ]))[0], qr/^orders\t9\t/m, 'its dump has the last id');
+like((run_command([ 'pg_dump', $new->connstr('shop') ]))[0], qr/^queue\torders\t.*"last_number": 9\b/m, 'its dump has the last id');
 $new->stop;
 done_testing();

@@ -4,6 +4,7 @@ use strict;
 use warnings;
 
 use PostgreSQL::Test::Utils;
+use QlogExactDump;
 use QlogLine;
 use QlogWire;
 use Test::More;
@@ -99,11 +100,12 @@ $node->sql(q{select pgmq.create('d'); select pgmq.send('d', '1', 3600)});
 $standby->poll_sql(q{select delayed = 1 from qlog_stat_queues where queue = 'd'});
 my $held = $node->stop_at('after-wal-insert', q{begin; insert into t values (1); select pgmq.send('h', '5'); commit});
 
-is($one->value(q{select count(*) from pgmq._messages('d')}), 1, 'a dump does not wait for that entry');
+sub dumped_messages { return join ' ', sort(run_tool($_[0], qw(pg_dump postgres))->{output} =~ /^message\t([dh])\t/mg) }
+
+is(dumped_messages($node), 'd h h h h', 'a dump does not wait for that entry');
 $node->sql('select pg_switch_wal()');
 $node->wait_for_catchup($standby, 'replay', $node->lsn('flush'));
-is($standby->sql(q{set statement_timeout = '120s'; select count(*) from pgmq._messages('h'); select count(*) from pgmq._messages('d')}), "4\n1",
-	'a standby does not wait for a commit that may never come');
+is(dumped_messages($standby), 'd h h h h', 'a standby does not wait for a commit that may never come');
 let_go($held);
 
 done_testing();

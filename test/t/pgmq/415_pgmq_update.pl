@@ -31,12 +31,11 @@ foreach my $database (qw(new updated))
 		select pgmq.enable_notify_insert('Mixed', 0); grant usage on schema pgmq to alice, app; grant select on pgmq.q_p, pgmq.a_p to app});
 	is(result(q{select pgmq.archive('p', 1); select queue_length from pgmq.metrics('p')}), 't 2', "$database: it works before any update");
 	$db->value('alter extension pgmq update');
-	is(result(q{select extversion from pg_extension where extname = 'pgmq'}), '1.13.1', "$database: the version");
+	is(result(q{select extversion from pg_extension where extname = 'pgmq'}), '1.13.1-2', "$database: the version");
 	$db->value(q{select pgmq.create('later'); select pgmq.send('later', '1')});
 
 	is(as_role('exporter', $_), '42501', "$database: pg_monitor may not $_")
-	  foreach (map { "select message from pgmq.$_" } qw(q_p a_p q_later a_later)), 'select headers from pgmq.q_p', q{select pgmq._messages('p')},
-	  'select pgmq._dump_messages()', q{select pgmq.read('p', 0, 1)};
+	  foreach (map { "select message from pgmq.$_" } qw(q_p a_p q_later a_later)), 'select headers from pgmq.q_p', q{select pgmq.read('p', 0, 1)};
 	is(as_role('exporter', q{select queue_name, queue_length, total_messages, queue_visible_length, default_partition_length
 		from pgmq.metrics_all() order by lower(queue_name); select count(*) from pgmq.q_p; select last_value from pgmq.q_p_msg_id_seq;
 		select last_notified_at = 'epoch' from pgmq.list_notify_insert_throttles()}),

@@ -40,7 +40,7 @@ sub restore
 }
 
 # A view on each function that returns columns. The view's only column is the number of the row.
-# The update drops the internal functions *_1_2, so a view on one of them would stop it.
+# The update drops the internal functions *_1_2 and two of pgmq, so a view on one of them would stop it.
 my $make_views = q{
 	select format('create view %I as select n from %s.%I(%s) with ordinality f (%s, n)', 'on_' || proname || '_' || row_number() over (),
 		pronamespace::regnamespace, proname,
@@ -48,7 +48,7 @@ my $make_views = q{
 		(select string_agg('c' || n, ', ') from generate_series(1, width) n))
 	from pg_proc p join pg_depend d on (d.classid, d.objid, d.deptype) = (p.tableoid, p.oid, 'e') join pg_type t on t.oid = prorettype,
 		greatest((select relnatts from pg_class where oid = t.typrelid), cardinality(proallargtypes) - pronargs) width
-	where prokind = 'f' and proname !~ '_1_2$' and width > 1 and not proargtypes::regtype[] && '{anyenum, anyelement, anyarray}' \gexec};
+	where prokind = 'f' and proname !~ '_1_2$|^(_dump)?_messages$' and width > 1 and not proargtypes::regtype[] && '{anyenum, anyelement, anyarray}' \gexec};
 
 # The views whose column is no longer the last one of their FROM item.
 my $shifted = q{select string_agg('view ' || relname, ',') from pg_class where relname ~ '^on_' and pg_get_viewdef(oid) !~ ', n\);$'};

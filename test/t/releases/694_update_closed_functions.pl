@@ -83,7 +83,8 @@ foreach my $version (qw(1.4 1.5 1.6))
 	my $database = 'usual_' . $version =~ tr/./_/r;
 
 	install($database, $version, '', '');
-	is(($node->psql($database, $update))[2], '', "$version: with the usual default privileges, nothing is warned of");
+	is(join('|', ($node->psql($database, $update))[2] =~ /WARNING: +(.*)/g), 'every dump of this database now has its unfinished messages',
+		"$version: with the usual default privileges, no grant is warned of");
 }
 $node->stop;
 

@@ -15,7 +15,7 @@ use Test::More;
 sub split_brain
 {
 	my ($name, $in_common) = @_;
-	my $old = QlogLine::primary("old_$name", 'archive_mode = off', 'qlog.snapshot_interval = 0');
+	my $old = QlogLine::primary("old_$name", 'archive_mode = off', 'qlog.debug_snapshots = off');
 	my $new = QlogLine::standby("new_$name", $old);
 	my $outside = $old->basedir . '/outside';
 

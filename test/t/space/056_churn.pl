@@ -20,7 +20,7 @@ my $batch = 500;
 my $node = QlogNode->started('main',
 	conf => [
 		"qlog.segment_size = '1MB'", "qlog.reclaim_naptime = '50ms'", "qlog.retention_naptime = '50ms'",
-		"qlog.checkpoint_timeout = '50ms'", 'qlog.snapshot_interval = 0', "qlog.seal_age = '200ms'",
+		"qlog.checkpoint_timeout = '50ms'", 'qlog.debug_snapshots = off', "qlog.seal_age = '200ms'",
 		'qlog.compression_level = 0', 'autovacuum = off'
 	]);
 

@@ -5,7 +5,6 @@ use strict;
 use warnings;
 
 use PostgreSQL::Test::Utils;
-use QlogExactDump;
 use QlogNode;
 use QlogPlatform;
 use QlogWire;
@@ -73,23 +72,8 @@ is(newest_file_at(90), 4, 'a young file is closed when pushes are refused');
 $node->wait_until(sub { file_numbers() == 1 }, 'the closed files to go');
 is_deeply([ file_numbers() ], [4], 'the closed files are deleted');
 
-# A dump keeps a finished file. Once half of the room has gone, reclaim must not wait for its naptime.
-truncate $gauge, 0 or die "$gauge: $!";
-$node->restart;    # This ends the hurry of the last shortage.
-newest_file_at(0);
-$node->sql('create extension qlog_dump_messages');
-my $dump = begin_dump($node, 'postgres');
-$node->sql(q{alter system set qlog.seal_age = '1 s'; select pg_reload_conf()});
-$node->wait_until(sub { file_numbers() > 1 }, 'the file to be closed');
-$node->sql('alter system reset qlog.seal_age; select pg_reload_conf(), qlog_checkpoint(true)');
-newest_file_at(50) foreach 1 .. 3;
-is((file_numbers())[0], 4, 'a dump keeps its file on a half full disk');
-$node->sql(q{alter system set qlog.reclaim_naptime = '1 h'; select pg_reload_conf()});
-newest_file_at(78);
-$node->wait_until(sub { (file_numbers())[0] > 4 }, "the dump's file to go");
-is(read_dump($dump), 'disk_space', 'the dump gives its file up below the low mark, whatever the naptime');
-
 # Reclaim would wake the idle session too, so it rests from here on.
+$node->sql(q{alter system set qlog.reclaim_naptime = '1 h'});
 truncate $gauge, 0 or die "$gauge: $!";
 $node->restart;
 my $idle = QlogWire->to($node);

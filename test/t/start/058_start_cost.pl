@@ -13,7 +13,7 @@ QlogNode::plain_layout();
 
 my $queues = 600;
 my $node = QlogNode->started('main',
-	conf => [ 'fsync = off', "qlog.segment_size = '1MB'", "qlog.checkpoint_timeout = '1h'", 'qlog.snapshot_interval = 0' ]);
+	conf => [ 'fsync = off', "qlog.segment_size = '1MB'", "qlog.checkpoint_timeout = '1h'", 'qlog.debug_snapshots = off' ]);
 my $logs = $node->qlog_dir . '/qlog';
 
 # The number of reads of a process, and their bytes.

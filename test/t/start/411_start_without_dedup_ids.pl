@@ -13,7 +13,7 @@ QlogNode::plain_layout();
 
 my $node = QlogNode->started('main',
 	conf => [ 'fsync = off', "qlog.segment_size = '1MB'", 'qlog.preallocate = 0', 'qlog.compression_level = 0', "qlog.checkpoint_timeout = '1h'",
-		'qlog.snapshot_interval = 0', 'qlog.scrub_interval = 0' ]);
+		'qlog.debug_snapshots = off', 'qlog.scrub_interval = 0' ]);
 
 # Kills the server after this work, which no checkpoint has. Returns the bytes that the start has read.
 sub crash_after
