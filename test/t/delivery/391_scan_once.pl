@@ -112,8 +112,7 @@ foreach my $how (sort keys %pushes)
 			run($reader, 'delete from Q_NAME where ' . $orphans =~ s/VALUE/message/r . ' returning 1'),
 			run($reader, 'select count(*) from ROWS')),
 		'||0', "an older snapshot does not see a push $how");
-	run($reader, 'select from queue_pop(QUEUE)');
-	is(run($reader, 'delete from ROWS returning payload'), 1, 'unless it has popped the message');
+	is(run($reader, 'select count(*) from queue_pop(QUEUE)'), 0, 'nor does its pop');
 	run($reader, 'commit');
 }
 

@@ -108,7 +108,8 @@ is($worker->result->{message}, 'step "twice" is done already', 'of two open tran
 
 $worker->value('begin isolation level repeatable read; select 1');
 my $flow = $db->value(q{select f from flow_open('after') f, flow_push(f, 'parts', '1')});
-$worker->value(q{select job_ack(lease_id, message_id, '7') from queue_pop('parts'); commit});
+my $member = $db->value(q{select format('%s, %L', lease_id, message_id) from queue_pop('parts')});
+$worker->value("select job_ack($member, '7'); commit");
 is($db->value("select state || result from _qlog_jobs.members where flow_id = '$flow'"), 'done7', 'an ack ends a member that is newer than its snapshot');
 
 # One job has compensated, one is between two tries, and one is given up in a transaction that a crash ends.

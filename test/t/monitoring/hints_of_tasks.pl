@@ -98,5 +98,12 @@ subtest 'upkeep_held' => sub {
 	ended('upkeep_held', 'with the session', '');
 };
 
+subtest 'upkeep_stopped' => sub {
+	$node->sql('alter system set qlog.max_handler_workers = 0; select pg_reload_conf()');
+	like(hint_of('upkeep_stopped'), qr/raise qlog.max_handler_workers and reload/, 'the hint');
+	$node->sql('alter system reset qlog.max_handler_workers; select pg_reload_conf()');
+	ended('upkeep_stopped', 'with a worker');
+};
+
 $node->stop;
 done_testing();
