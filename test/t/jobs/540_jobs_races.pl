@@ -92,7 +92,7 @@ foreach my $level ('repeatable read', 'serializable')
 
 $one->value('begin isolation level repeatable read; select 1');
 $flow = $db->value(opening(1));
-$one->value("$work; commit");
+$one->value('select job_ack(' . $db->value(q{select format('%s, %L', lease_id, message_id) from queue_pop('parts')}) . '); commit');
 flow_is($flow, 'finished 1 1 0', 'an ack counts although its snapshot lacks the member');
 
 # The second statement waits for the transaction of the first, which then commits. Returns its SQLSTATE.
