@@ -52,7 +52,7 @@ class Deploys(WorkerTestCase):
             result = write.enqueue("removed")
             with old_code():
                 work()
-            self.assertEqual(state(result), ("dead", 4))
+            self.assertEqual(state(result), ("dead", 13))
             self.assertIs(ended(result).errors[0].exception_class, LookupError)
 
     def test_the_stored_payload_keeps_its_form(self):

@@ -53,11 +53,11 @@ class Tasks(TransactionTestCase):
         self.assertRaises(TaskResultMismatch, return_model.get_result, result.id)
 
     def test_failure(self):
-        result = worked_off(write.enqueue("bad", 9))
-        self.assertEqual((result.status, result.attempts, result.errors[0].exception_class, notes("bad")), ("FAILED", 4, KeyError, 0))
+        result = worked_off(write.enqueue("bad", 99))
+        self.assertEqual((result.status, result.attempts, result.errors[0].exception_class, notes("bad")), ("FAILED", 13, KeyError, 0))
         self.assertIn("shop/tasks.py", result.errors[0].traceback)
         self.assertGreater(result.finished_at, result.enqueued_at)
-        self.assertEqual([each.split("/")[0] for each in signals(result)], ["RUNNING"] * 4 + ["FAILED"])
+        self.assertEqual([each.split("/")[0] for each in signals(result)], ["RUNNING"] * 13 + ["FAILED"])
 
     def test_result_that_is_no_json(self):
         result = worked_off(return_model.enqueue())
