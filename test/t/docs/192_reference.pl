@@ -83,8 +83,8 @@ my (undef, $printed, $errors) = $node->psql('shop', $script, on_error_stop => 0)
 my %states = $printed =~ /^state of (.*): (\w+)$/mg;
 
 # These calls reach their function, which refuses them: the queue exists, there is no trigger, handler or schedule, and there is nothing
-# to adopt and no Citus. The sample values are no cron expression, and no side.
-my %refused = (queue_create => '42710', queue_pause => '22004', queue_push_row => '39P01', handler_run => '42704', qlog_adopt => '55000',
+# to adopt and no Citus. The sample values are no cron expression.
+my %refused = (queue_create => '42710', queue_push_row => '39P01', handler_run => '42704', qlog_adopt => '55000',
 	handler_set => '22004', schedule_set => '22004', schedule_next => '22023', schedule_run => '42704', qlog_citus_two_phase => '55000');
 
 is_deeply(\%states, { map { $_ => $refused{$_} // '00000' } keys %calls }, 'each of the ' . keys(%calls) . ' signatures can be called as printed')

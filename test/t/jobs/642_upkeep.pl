@@ -96,7 +96,7 @@ is(after_upkeep(), 1, 'so it does if a lease runs out');
 
 $other->value('begin isolation level repeatable read; select 1');
 $db->value($_) foreach "select flows(1, 'parts')", 'call job_upkeep()';
-$other->value('select work(1); commit');
+$other->value('select job_ack(' . $db->value(q{select format('%s, %L', lease_id, message_id) from queue_pop('parts')}) . '); commit');
 is(after_upkeep(), 1, 'an ack counts at once although its snapshot lacks the member');
 
 $db->value($_) foreach "select flows(2, 'parts')", 'call job_upkeep()';
