@@ -288,7 +288,8 @@ EXCEPTION
     WHEN no_data_found THEN
         RETURN released;
     WHEN SQLSTATE 'QL001' THEN
-        RETURN 0;
+        -- This releases nothing, but keeps a late ack of the lease from finishing the job.
+        RETURN release(lease_id, message_id, '0');
     WHEN lock_not_available OR serialization_failure THEN
         -- A sender is at work. It has found the job awake, so the job must look again by itself.
         RETURN release(lease_id, message_id, '250 ms');

@@ -42,4 +42,10 @@ extern uint64 qlog_late_heir_or_self(uint64 lease);
  */
 extern void qlog_late_note_give_back(uint64 lease, bool is_whole);
 
+/*
+ * A nack, a release or a failure has found its lease gone. If that has expired, keep later answers to it from
+ * finishing these messages.
+ */
+extern void qlog_late_give_back(uint64 lease, bool by_id, Datum message_ids);
+
 #endif							/* QLOG_MESSAGE_LATE_ANSWER_H */

@@ -30,7 +30,7 @@ lapses_describe(const QcLease *lease, QlogLapseKind kind)
 	return (QlogLapse)
 	{
 		.lease = lease->id, .group = (uint32) QC_AT(qlog_state, QcGroup, lease->group)->id, .kind = (uint8) kind,
-			.pid = MyProcPid, .popper = (int) lease->pid,
+			.pid = MyProcPid, .popper = (int) lease->pid, .consumer = lease->consumer,
 			.is_first = !qc_lease_expiring(lease), .had_lost = qc_lease_has_lost(lease) || lease->taken_away, .had_followers = lease->took_followers,
 			.was_whole = lease->nflights == lease->taken
 	};
@@ -102,7 +102,7 @@ qlog_lapses_is_last(uint64 lease, uint32 group, uint64 partition, uint64 positio
 	{
 		const QlogLapse *run = lapses_at(at - 1);
 
-		if (run->kind != QLOG_LAPSE_INHERITED && run->partition == partition && run->group == group && position - run->first < run->count)
+		if (qlog_lapse_was_held(run) && run->partition == partition && run->group == group && position - run->first < run->count)
 			return run->lease == lease;
 	}
 	return false;

@@ -22,7 +22,9 @@ typedef enum QlogLapseKind
 {
 	QLOG_LAPSE_EXPIRED,			/* the lease held the messages when it expired */
 	QLOG_LAPSE_TAKEN_AWAY,		/* it held them when another session gave the whole lease back */
-	QLOG_LAPSE_INHERITED		/* a late answer has taken them into a new lease, the heir */
+	QLOG_LAPSE_INHERITED,		/* a late answer has taken them into a new lease, the heir */
+	QLOG_LAPSE_GIVEN_BACK,		/* a nack or a release has named them after the expiry */
+	QLOG_LAPSE_SPOILED			/* one came during the expiry, so its positions are not known */
 } QlogLapseKind;
 
 /* A run of positions, and what has happened to it. */
@@ -38,9 +40,14 @@ typedef struct QlogLapse
 	bool		had_lost:1;		/* it had lost messages before, not by its own answer */
 	bool		had_followers:1;	/* QcLease.took_followers */
 	bool		was_whole:1;	/* the lease still held all its messages */
+	bool		is_foreign:1;	/* QLOG_LAPSE_GIVEN_BACK: probably not by the lease's worker */
 	int			pid;			/* of the process that has noted it */
 	int			popper;			/* QcLease.pid */
-	uint64		heir;			/* this and the next are for QLOG_LAPSE_INHERITED */
+	union
+	{
+		uint32		consumer;	/* QcLease.consumer */
+		uint64		heir;		/* this and the next are for QLOG_LAPSE_INHERITED */
+	};
 	VirtualTransactionId transaction;
 } QlogLapse;
 
@@ -50,6 +57,13 @@ typedef struct QlogLapses
 	uint64		count;			/* of the runs that were ever added */
 	QlogLapse	ring[QLOG_LAPSES];
 } QlogLapses;
+
+/* Does the run tell what its lease held at its end? The other kinds tell of later answers. */
+static inline bool
+qlog_lapse_was_held(const QlogLapse *run)
+{
+	return run->kind == QLOG_LAPSE_EXPIRED || run->kind == QLOG_LAPSE_TAKEN_AWAY;
+}
 
 extern void qlog_lapses_add(const QlogLapse *run);
 

@@ -73,7 +73,7 @@ foreach my $name (sort keys %answers)
 	my ($lease, $id) = expired(1);
 
 	is(work($answer->($lease, $id)) . '|' . rows_and_messages(), '1|1|0', "a late $name counts while the message waits");
-	is(work($answer->($lease, $id)), 'QL002', "and its work cannot be repeated") if $name ne 'queue_reject';
+	is(work($answer->($lease, $id)), $name eq 'queue_reject' ? 'QL001' : 'QL002', "and its work cannot be repeated");
 
 	($lease, $id) = expired(1);
 	my $second = retake();
@@ -187,6 +187,71 @@ is(work("queue_ack($lease)"), 0, 'but not by an ack of what is left');
 ($lease) = expired(1, options => '{"retry_limit": 0}');
 is(work("queue_ack($lease)"), 'QL001', 'a message without attempts is missed');
 
+# A worker gives a job back after the expiry, and acknowledges the rest. Each call comes from another session of its pool.
+sub left { return $node->sql("select string_agg(payload::text, ',' order by payload::text) from qlog_messages where queue = '$queue'") }
+foreach my $call (
+	'queue_nack(LEASE, array[ID])', 'queue_release(LEASE, array[ID])', 'queue_back_off(LEASE, array[ID])',
+	'queue_fail(LEASE, array[ID])', q{queue_fail(LEASE, array[ID], 'QL005')}, q{job_suspend(LEASE, ID, 'nap')})
+{
+	foreach my $ack ('queue_ack(LEASE)', 'queue_ack_all(array[LEASE])')
+	{
+		($lease, @ids) = expired(3);
+		my $given = $node->sql("select $call" =~ s/LEASE/$lease/r =~ s/\bID\b/$ids[1]/r);
+		is(join('|', $given, work($ack =~ s/LEASE/$lease/r), left()), '0|2|2', "after a late $call, $ack leaves that job");
+	}
+}
+($lease) = expired(2500);
+$node->sql("select queue_nack($lease)");
+is(work("queue_ack($lease)") . '|' . rows_and_messages(), '0|1|2500', 'a late nack of a whole lease keeps all its jobs');
+($lease, @ids) = expired(3, key => q{'key'});
+$node->sql("select queue_nack($lease, array[$ids[1]])");
+is(join('|', work("queue_ack($lease, array[$ids[2]])"), work("queue_ack($lease)"), left()), 'QL001|1|2,3', 'a late nack takes the later jobs of its key along');
+($lease, @ids) = expired(2);
+$node->sql("set application_name = operator; select queue_release($lease, array[$ids[1]])");
+is(work("queue_ack($lease)"), 'QL001', 'after the late release of another consumer, the worker misses');
+my $next = $node->sql("select lease_id from queue_pop('$queue', wait => '5 s')");
+expire($next);
+is(work("queue_ack($next)"), 1, 'but the next worker does not');
+
+# Somebody has chosen a time for the job since the expiry.
+foreach my $case (
+	[ 'a reschedule', 0, q{queue_reschedule(QUEUE, array[ID], now() + '1 h')} ],
+	[ 'a reschedule by the next worker', 1, q{queue_reschedule(QUEUE, array[ID], now() + '1 h')} ],
+	[ 'a nack with retry_after', 1, q{queue_nack(LEASE, retry_after => '1 h')} ],
+	[ 'a release with a delay', 1, q{queue_release(LEASE, delay => '1 h')} ])
+{
+	my ($what, $is_retaken, $call) = @$case;
+
+	($lease, @ids) = expired(1);
+	$next = $is_retaken ? retake() : 0;
+	$node->sql("select $call" =~ s/QUEUE/'$queue'/r =~ s/LEASE/$next/r =~ s/\bID\b/$ids[0]/r);
+	$node->sql("begin; savepoint s; select queue_ack($lease); rollback to s; select queue_ack($lease); rollback");
+	is(work("queue_ack($lease)") . '|' . work("queue_ack($lease)", 'select'), 'QL001|0', "a late ack misses after $what");
+	is($node->sql("select visible_at > now() + '50 min' from qlog_messages where queue = '$queue'"), 't', 'and the job keeps its time');
+}
+($lease, @ids) = expired(3, key => q{'key'});
+$node->sql("select queue_reschedule('$queue', array[$ids[1]], now() + '1 h')");
+is(work("queue_ack($lease)", 'select') . '|' . left(), '1|2,3', 'the later jobs of its key stay too');
+($lease, @ids) = expired(1);
+$node->sql("select queue_reschedule('$queue', array[$ids[0]], now())");
+$next = retake();
+expire($next);
+is(join('|', map { work("queue_ack($_)") } $lease, $next), 'QL001|1', 'only a lease that follows the reschedule counts');
+($lease) = leased(1, options => '{"retry_delay": "1 h"}');
+expire($lease);
+$node->sql("begin; select queue_ack($lease); rollback");
+is($node->sql("select attempt, visible_at > now() + '30 min' from qlog_messages where queue = '$queue'"), '1|t', 'a rolled-back late ack keeps an ordinary backoff');
+($lease) = expired(1);
+$node->sql('select queue_nack(' . retake() . ')');
+is(work("queue_ack($lease)"), 1, "and another worker's plain nack is no miss");
+
+# Repetitions of answers in time.
+($lease, @ids) = leased(2);
+is(join('|', map { work("queue_reject($lease$_)") } (", array[$ids[0]]") x 2, ('') x 2), '1|QL001|1|QL001', 'a repeated reject commits no rows');
+is(work("queue_reject($lease)", 'select'), 0, 'but alone it returns 0');
+($lease, @ids) = leased(3);
+is(join('|', map { work("queue_ack($lease, array[$_])") } "$ids[0], $ids[1]", $ids[0], $ids[2]), '2|QL001|1', 'nor does an ack of a part of an earlier one');
+
 # Two sessions send the same late ack, or one has locked the message.
 foreach my $case (
 	[ 'select queue_ack(LEASE)', 'commit', 'QL002' ], [ 'select queue_ack(LEASE)', 'rollback', 'commits' ],
@@ -211,10 +276,21 @@ is(work("queue_ack($accepted)"), 2, 'a late ack before a crash');
 my ($forgotten) = expired(1);
 ($lease, @ids) = leased(2);
 $node->sql("update qlog_messages set visible_at = now() where queue = '$queue' and message_id = $ids[0]; select qlog_checkpoint()");
+
+# The start finds one nack in the checkpoint, and replays a release.
+my ($nacked, @nacked_ids) = leased(2);
+$node->sql("select queue_nack($nacked, array[$nacked_ids[1]], '1 h')");
+my ($released, @released_ids) = leased(2);
+$node->sql('select qlog_checkpoint()');
+$node->sql("set application_name = operator; select queue_release($released, array[$released_ids[1]]); select from queue_pop('$queue', auto_ack => true)");
 $node->stop('immediate');
 $node->start;
 is($node->sql("select count(*), queue_ack($accepted) from qlog_messages where queue = '$accepted_queue'"), '0|2', 'is kept, and can be repeated');
 is(work("queue_ack($forgotten)"), 'QL001', 'a lease that expired before the start is a miss');
 is(work("queue_ack($lease)"), 'QL001', 'and so is one that had lost a message');
+is(work("queue_ack($released)"), 'QL001', 'also by a release just before the crash');
+$error = ($node->psql('postgres', "begin; insert into paid values ('x'); select queue_ack($nacked); commit"))[2];
+like($error, qr/HINT: +The lease is valid, but since the server's start.*pass their ids/s, 'after a start, the hint asks for ids');
+is(join('|', work("queue_ack($nacked, array[$nacked_ids[0]])"), work("queue_ack($released, array[$released_ids[0]])")), '1|1', 'and with them the rest commits');
 
 done_testing();
