@@ -54,7 +54,7 @@ my %zones = (
 	map { $_ => qr/unknown or ambiguous/ } qw(BST AST IST PST Europe Mars/Olympus ../UTC));
 my %durations = (
 	'1 h 30 min' => 5_400_000, '1.5h' => 5_400_000, '.5s' => 500, '1m30' => 90_000, 'PT5M' => 300_000, 'P1DT1S' => 86_401_000, '00:05:00' => 300_000,
-	'1 day 00:00:01' => 86_401_000, '1 Week' => 604_800_000, '30' => 30_000,
+	'1 day 00:00:01' => 86_401_000, '1 Week' => 604_800_000, '30 s' => 30_000,
 	(map { $_ => qr/ambiguous/ } '1h30', '30 000', '1,5h'), map { $_ => qr/must be/ } '05:00', 'P1M', '-1 s', 'soon', '');
 my @cases = (
 	(map { [ "cron '$_'", [ $_, 'UTC', $start, 2 ], $crons{$_} ] } sort keys %crons),

@@ -6,7 +6,7 @@ const { TimeoutError } = require('./rules/errors');
 const { checkFlag, checkNames, toSettings } = require('./rules/settings');
 const { untilEmpty } = require('./rehearsal/draining');
 const { hurriedMode, toEvents } = require('./rehearsal/hurrying');
-const { toLog, warn } = require('./call/log');
+const { toLog } = require('./call/log');
 const { RUNNER_MODE } = require('./run/mode');
 const { rehearse } = require('./rehearsal/rehearsal');
 const { Runs } = require('./run/runs');
@@ -30,7 +30,7 @@ class Runner {
    */
   constructor(config, handlers, options = {}) {
     refuseCallerAsConfig(config);
-    const settings = toSettings(config, handlers, options, warn);
+    const settings = toSettings(config, handlers, options);
     const schedules = toSchedules(options.schedules ?? []);
     if (settings.queues.length === 0 && schedules.length === 0) {
       throw new TypeError('a Runner needs the handler of at least one queue, or a schedule');
@@ -54,7 +54,7 @@ class Runner {
    * @param {{ timeout?: string | null, events?: import('..').Events, replay?: boolean }} [options]
    */
   async drain({ timeout = '30 s', events, replay = false, ...unknown } = {}) {
-    checkNames('drain', unknown, ['timeout', 'events', 'replay'], warn);
+    checkNames('drain', unknown, ['timeout', 'events', 'replay']);
     const waiting = new Set();
     const mode = hurriedMode(toEvents(events), waiting, checkFlag('replay', replay));
     const limitMs = milliseconds('timeout', timeout) || undefined; // Zero means no limit too.

@@ -6,7 +6,7 @@ const assert = require('node:assert/strict');
 const { Pool } = require('pg');
 const { Sequelize } = require('sequelize');
 const { checkAllFunctions } = require('./support/all_functions');
-const { assertObjectsDiffer } = require('./support/awkward');
+const { assertObjectsRefused } = require('./support/awkward');
 const { qlog, db, newQueue, stat } = require('./support/database');
 const { needJobs } = require('./support/pooler');
 const { runTests } = require('./support/running');
@@ -81,11 +81,11 @@ runTests({
       assert.throws(() => new qlog.Producer(sequelize), /not a pool or a client/);
     }),
 
-  async 'pg goes on sending an object as JSON, also below a wrapper'(queue) {
+  async 'pg takes no object as a key either, but its own form of a delay'(queue) {
     const pool = new Pool();
     const wrapper = { query: (text, values) => pool.query(text, values) };
-    assert.equal(await assertObjectsDiffer(queue, (work) => work(db)), 2);
-    assert.equal(await assertObjectsDiffer(await newQueue(), (work) => work(wrapper)), 2);
+    await assertObjectsRefused(queue, (work) => work(db));
+    await assertObjectsRefused(await newQueue(), (work) => work(wrapper));
     await qlog.push(wrapper, queue, 1, { delay: { toPostgres: () => '1 h' } });
     assert.equal(await stat(queue, 'delayed'), '1');
     await pool.end();

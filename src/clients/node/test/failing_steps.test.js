@@ -284,7 +284,6 @@ const tests = {
       assert.throws(() => new Snooze(time), /point in time/);
       await assert.rejects(push(db, queue, 1, { delay: time }), /point in time/);
     }
-    for (const timeout of [1e9, Number.MAX_SAFE_INTEGER]) assert.doesNotThrow(make({ timeout }));
   },
 
   async 'a suspect that commits a step lets other jobs run, now and later'() {

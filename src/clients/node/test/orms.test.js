@@ -7,7 +7,7 @@ const { drizzle } = require('drizzle-orm/node-postgres');
 const { integer, pgTable, text } = require('drizzle-orm/pg-core');
 const { Kysely, PostgresDialect } = require('kysely');
 const { Pool } = require('pg');
-const { assertBatchesArrive, assertObjectsDiffer } = require('./support/awkward');
+const { assertBatchesArrive, assertObjectsRefused } = require('./support/awkward');
 const {
   qlog: { push, pushBatch },
   db,
@@ -60,7 +60,7 @@ async function pushesIn(queue, transaction) {
     [[later]],
   );
   await assertBatchesArrive(await newQueue(), transaction);
-  await assertObjectsDiffer(await newQueue(), transaction);
+  await assertObjectsRefused(await newQueue(), transaction);
 }
 
 /**

@@ -135,8 +135,8 @@ runTests(
       await assertPushed(db, queue, { payload: 6, count: 1 });
     },
 
-    async 'a small number is seconds, and any iterable is a batch'(queue) {
-      await push(db, queue, 1, { delay: 999, ttl: 900.5 });
+    async 'a delay may be in ISO form, and any iterable is a batch'(queue) {
+      await push(db, queue, 1, { delay: '999 s', ttl: '900.5 s' });
       await push(db, queue, 2, { delay: 'PT5M' });
       const delays = `SELECT round(extract(epoch FROM deliver_at - pushed_at))
         FROM qlog.qlog_delayed_messages WHERE queue = $1 ORDER BY 1`;

@@ -542,26 +542,7 @@ runTests({
     assert.deepEqual([await reasons(queue), await stat(queue, 'popped')], [['no'], '1']);
   },
 
-  async 'warnings and bad arguments'(queue) {
-    const warnings = [];
-    const note = ({ name, message }) => name === 'QlogWarning' && warnings.push(message);
-    process.on('warning', note);
-    new Runner({}, { q: { handler() {}, batchSize: 5 } }, { consumerGroup: 'g', timeout: 5000 });
-    new Runner({}, { q() {} }, { retry_delay: '1 s', lease: 30000 });
-    new Snooze(30);
-    await until(() => warnings.length === 6).finally(() => process.off('warning', note));
-    assert.deepEqual(
-      warnings.map((text) => text.split('; ')[1]),
-      [
-        'write group',
-        "write '5000 s' or '5000 ms'",
-        'write batch',
-        'write retryDelay',
-        "write '30000 s' or '30000 ms'",
-        "write '30 s' or '30 ms'",
-      ],
-    );
-
+  async 'bad arguments'(queue) {
     const schedule = { name: 'n', cron: '* * * * *', queue };
     for (const [handlers, options] of [
       [{}],
@@ -583,6 +564,24 @@ runTests({
       new Runner({}, { [queue]() {} }, { schedules: [schedule] }).run(),
       /dedup_window/,
     );
+  },
+
+  async 'query_timeout limits the queries of handlers, but no pop'(queue) {
+    const logged = [];
+    let failure;
+    const handler = async ({ db }) => {
+      failure = await db.query('SELECT pg_sleep(0.6)').catch((error) => error.message);
+    };
+    const log = (text) => logged.push(text);
+    const runner = new Runner({ query_timeout: 300 }, { [queue]: handler }, { log });
+    const running = runner.run();
+    await sleep(1500);
+    assert.deepEqual(logged, []);
+    await push(db, queue, 1);
+    await until(() => failure);
+    runner.stop();
+    await running;
+    assert.equal(failure, 'Query read timeout');
   },
 
   async 'the back-off may be long, and has the jitter of its queue'() {
@@ -617,20 +616,7 @@ runTests({
     assert.deepEqual(await written(odd), [1]);
   },
 
-  async 'an option that may mean the group is refused'(queue) {
-    await push(db, queue, 1);
-    for (const name of ['consumerGroup', 'consumer_group', 'groupId', 'gruop', 'Groups']) {
-      await assert.rejects(
-        new Runner({}, { [queue]() {} }, { [name]: 'audit' }).run(),
-        new RegExp(`${name} may mean a consumer group`),
-      );
-    }
-    await assert.rejects(
-      new Runner({}, { [queue]: { handler() {}, group: 'audit' } }).run(),
-      /consumer group/,
-    );
-    assert.equal(await stat(queue, 'popped'), '0');
-    await workOff(queue, () => {}, { logGroup: 'shop', consumerGroup: undefined });
+  async 'a handler has no more slots than its runner'() {
     assert.throws(
       () => new Runner({}, { q: { handler() {}, concurrency: 11 } }),
       /concurrency of queue 'q'.* to 10/,

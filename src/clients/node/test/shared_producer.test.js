@@ -226,10 +226,6 @@ runTests({
       assert.throws(() => new qlog.Runner(given, { q() {} }), /not a pool/);
     }
     await assert.rejects(new Producer().push(queue, 1, { flow: 'f' }), /unknown options: flow/);
-
-    const warned = new Promise((resolve) => process.once('warning', resolve));
-    await new Producer({ timeout: '1 s' }).close();
-    assert.match((await warned).message, /ignores timeout in its first argument/);
   },
 
   async 'push and pushBatch prepare their statement only on request'(queue) {

@@ -1,13 +1,13 @@
-// What a run tells the application: warnings about its options, and the log.
+// What a run tells the application: warnings, and the log.
 'use strict';
 
-const { oneLine } = require('../rules/errors');
+const { oneLine, stacks } = require('../rules/errors');
 
 /** @typedef {import('../rules/settings').Log} Log */
 
 const NEEDS_NO_STACK = /^(trying again|could not |message \S+ is cancelled|a job of queue )/;
 
-/** @type {import('../rules/settings').Warn} */
+/** @type {(text: string) => void} */
 const warn = (text) => process.emitWarning(text, 'QlogWarning');
 
 /**
@@ -17,7 +17,7 @@ const warn = (text) => process.emitWarning(text, 'QlogWarning');
  */
 function logToConsole(text, error, level) {
   if (level === 'error') console.error('%s', text);
-  else console.warn('%s', text, NEEDS_NO_STACK.test(text) ? oneLine(error) : error);
+  else console.warn('%s', text, NEEDS_NO_STACK.test(text) ? oneLine(error) : stacks(error));
 }
 
 /**
@@ -31,7 +31,7 @@ function toLog(logger = logToConsole) {
     try {
       await logger(text, error, level, fields);
     } catch (failure) {
-      console.warn(text, error, '\nThe logger failed:', failure);
+      console.warn('%s', text, stacks(error), '\nThe logger failed:', stacks(failure));
     }
   }
   return (...entry) => {

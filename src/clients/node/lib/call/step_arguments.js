@@ -78,16 +78,12 @@ function toTimeout(method, options) {
  * @param {string} label Names the step.
  * @param {unknown} given Its options.
  * @param {import('../rules/lease').Policy} policy
- * @param {import('../rules/settings').Warn} warn
  */
-function toStepRules(label, given, policy, warn) {
-  // A released program may pass a third argument, so an unknown one gives only a warning.
-  const options = typeof given === 'object' && given !== null ? given : {};
-  if (given != null && given !== options) {
-    warn('job.step ignores options that are no object such as { retries: 3 }');
-  }
-  checkNames('job.step', options, STEP_OPTIONS, warn);
+function toStepRules(label, given, policy) {
+  const options = given ?? {};
   try {
+    if (typeof options !== 'object') throw new TypeError('write an object such as { retries: 3 }');
+    checkNames('job.step', options, STEP_OPTIONS);
     return toRetryRules(options, policy.stepRetries);
   } catch (cause) {
     throw new Reject(`the options of ${label} are not valid`, { cause });

@@ -2,6 +2,7 @@
 // need the slower library.
 'use strict';
 
+const { types } = require('node:util');
 const losslessJson = require('lossless-json');
 
 /** @typedef {import('../rules/lease').Message} Message */
@@ -9,6 +10,7 @@ const losslessJson = require('lossless-json');
 
 // Number.MAX_SAFE_INTEGER has 16 digits, and begins with a 9.
 const MANY_DIGITS = new RegExp('\\d'.repeat(16));
+const PLAIN = / (Object|Array|Number|String|Boolean)]$/;
 const LARGE_INTEGER = /(?:^|[:,[])\s*-?(?:9\d{15}|\d{17,})\s*(?:$|[,\]}])/;
 
 /**
@@ -71,7 +73,30 @@ function stringify(value) {
 }
 
 /**
- * Returns the JSON of a payload or of headers. It refuses bytes, undefined and functions.
+ * Throws if JSON turns this value, or one within it, into null or {}. A replacer for
+ * JSON.stringify would take several times as long.
+ * @param {any} value It has no circle.
+ */
+function refuseEmptied(value) {
+  let isEmptied = typeof value === 'number' && !Number.isFinite(value);
+  if (typeof value === 'object' && value !== null) {
+    if (typeof value.toJSON === 'function') {
+      isEmptied = types.isDate(value) && Number.isNaN(value.getTime());
+    } else {
+      const members = Array.isArray(value) ? value : Object.values(value);
+      for (const member of members) refuseEmptied(member);
+      isEmptied = members.length === 0 && !PLAIN.test(Object.prototype.toString.call(value));
+    }
+  }
+  if (!isEmptied) return;
+  const isPrintable = typeof value === 'number' || types.isDate(value);
+  const what = isPrintable ? value : Object.prototype.toString.call(value);
+  throw new TypeError(`JSON would lose ${what}; convert it, or await it if it is a promise`);
+}
+
+/**
+ * Returns the JSON of a payload or of headers. It refuses bytes, undefined and functions, and what
+ * JSON would empty, such as a promise, a Map or NaN.
  * @param {unknown} value
  */
 function toJson(value) {
@@ -79,6 +104,7 @@ function toJson(value) {
   if (text === undefined) {
     throw new TypeError(`expected a value for JSON, not ${Object.prototype.toString.call(value)}`);
   }
+  if (text.includes('{}') || text.includes('null')) refuseEmptied(value);
   return text;
 }
 

@@ -3,6 +3,9 @@
 
 const { checkText, numbered, withTexts } = require('./statement');
 
+// The application's options query.plain and prependSearchPath would change the statement or its result.
+const WHATEVER_ITS_OPTIONS = { type: 'SELECT', plain: false, supportsSearchPath: false };
+
 /** @type {(db: any) => boolean} */
 const isSequelize = (db) => typeof db?.getQueryInterface === 'function';
 
@@ -29,7 +32,7 @@ function fromSequelize(db) {
 
       // To Sequelize, a dollar sign that follows no letter or digit begins a parameter.
       const sql = numbered(pieces.map((piece) => piece.replace(/\B\$/g, () => '$$')));
-      return sequelize.query(sql, { transaction: db, type: 'SELECT', bind });
+      return sequelize.query(sql, { ...WHATEVER_ITS_OPTIONS, transaction: db, bind });
     }),
   };
 }

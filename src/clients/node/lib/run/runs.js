@@ -17,14 +17,6 @@ class Runs {
    */
   async start(plan, beside) {
     if (this.isStopped) return;
-    const { strayGroup } = plan.settings;
-    // A misspelled group would silently take the messages of the default group.
-    if (strayGroup) {
-      throw new TypeError(
-        `the unknown option ${strayGroup} may mean a consumer group; ` +
-          'write group, in the last argument',
-      );
-    }
     refuseNativeClient();
     const run = new Run(plan);
     this.#running.add(run);

@@ -10,11 +10,9 @@ const UNITS = [
   { names: /^(w|weeks?)$/, ms: 604800e3 },
 ];
 const TIMER_MAX_MS = 2 ** 31 - 1; // A longer one would fire at once.
-const BARE_SECONDS_LIMIT = 1000;
 const NEAR_NOW_MS = 5 * 365 * 86400e3;
 
-/** The options of a push whose missing unit has had its warning. One for each is enough. */
-const warnedNames = new Set();
+const TIME_WITH_ZONE = /\d:\d\d(?::[\d.]+)?\s*(?:z|[+-]\d|[a-z]{3})/i;
 
 // It matches a text in only one way, or a Retry-After header could keep a match busy for hours.
 const NUMBER = String.raw`(?:\d+(?:\.\d*)?|\.\d+)`;
@@ -43,7 +41,7 @@ function spelledOut(value) {
 
 /**
  * Throws for a number that is plainly a point in time: seconds or milliseconds since 1970, within
- * five years of now. A number that stands for "for ever", such as 1e9 or 2 ** 31 - 1, passes.
+ * five years of now. A unit would not mend it.
  * @param {string} name The option, for the error.
  * @param {unknown} value
  */
@@ -74,22 +72,19 @@ function refuseAmbiguous(name, value) {
 }
 
 /**
- * Throws for an ambiguous duration, and warns of a number without a unit. Returns false if it has
- * warned, and else true.
- * @param {string} name The option, for the warning.
+ * Throws for an ambiguous duration, and for a number without a unit. Other libraries of Node.js
+ * take milliseconds, and PostgreSQL takes seconds.
+ * @param {string} name The option, for the error.
  * @param {unknown} value
  */
 function checkUnit(name, value) {
   refusePointInTime(name, value);
   refuseAmbiguous(name, value);
   const isNumberOrText = typeof value === 'number' || typeof value === 'string';
-  const needsUnit = isNumberOrText && Boolean(Number(value)); // Zero is the same in any unit.
-  if (!needsUnit) return true;
-  process.emitWarning(
-    `${name} has no unit, and counts as ${value} seconds; write '${value} s' or '${value} ms'`,
-    'QlogWarning',
-  );
-  return false;
+  // Zero is the same in any unit.
+  if ((isNumberOrText && Number(value)) || Number.isNaN(value)) {
+    throw new TypeError(`${name} needs a unit, as in '${value} ms' or '${value} s'`);
+  }
 }
 
 /**
@@ -130,32 +125,23 @@ function milliseconds(name, value, most = TIMER_MAX_MS) {
 }
 
 /**
- * Checks a duration that goes to the server as an interval, and returns it. A number is seconds.
+ * Checks a duration that goes to the server as an interval, and returns it.
  * @param {string} name The option, for the error.
  * @param {unknown} value
  */
 function toInterval(name, value) {
-  refusePointInTime(name, value);
-  if (typeof value !== 'number') {
-    refuseAmbiguous('a duration', value);
-    return value;
-  }
-
-  // Other Node.js libraries take milliseconds. A number from BARE_SECONDS_LIMIT on was probably
-  // meant as milliseconds, so it is refused, as is a negative number.
-  const mayBeSeconds = value >= 0 && value < BARE_SECONDS_LIMIT;
-  if (!mayBeSeconds) throw new TypeError(`a duration needs a unit, as in '${value} ms'`);
-  // Each option gets the warning about a missing unit only once. checkUnit() returns false if it
-  // has warned.
-  if (!warnedNames.has(name) && !checkUnit(name, value)) warnedNames.add(name);
-  return `${value.toFixed(6)} s`;
+  checkUnit(name, value);
+  return value === 0 ? '0 s' : value;
 }
 
-module.exports = {
-  BARE_SECONDS_LIMIT,
-  checkUnit,
-  milliseconds,
-  parseMs,
-  refusePointInTime,
-  toInterval,
-};
+/**
+ * Checks a point in time, and returns it. The server would read a text without a zone in its own.
+ * @param {string} name The option, for the error.
+ * @param {unknown} value
+ */
+function toTime(name, value) {
+  if (typeof value !== 'string' || TIME_WITH_ZONE.test(value)) return value;
+  throw new TypeError(`${name} must be a Date, or a text with a time zone, not '${value}'`);
+}
+
+module.exports = { checkUnit, milliseconds, parseMs, toInterval, toTime };

@@ -2,10 +2,11 @@
 'use strict';
 
 const { types } = require('node:util');
-const { BARE_SECONDS_LIMIT, checkUnit, parseMs } = require('./durations');
+const { parseMs } = require('./durations');
 
 const DEFAULT_SECONDS = 5;
 const SECONDS_MAX = 86400;
+const MAY_BE_MS = 1000; // and any larger number
 const TEXT_MAX = 100; // characters; the other service chooses the text, and no date is so long
 
 // Date.parse() alone would find a date in almost any text with a number.
@@ -43,8 +44,13 @@ function secondsToWait(retryAfter) {
   try {
     seconds = secondsOf(retryAfter);
     // Such a number may be meant as milliseconds. But a header that was parsed has seconds.
-    if (typeof retryAfter === 'number' && retryAfter >= BARE_SECONDS_LIMIT && !hasWarned) {
-      hasWarned = !checkUnit('the retryAfter of Unavailable', retryAfter);
+    if (typeof retryAfter === 'number' && retryAfter >= MAY_BE_MS && !hasWarned) {
+      hasWarned = true;
+      process.emitWarning(
+        `the retryAfter of Unavailable has no unit, and counts as ${retryAfter} seconds; ` +
+          `write '${retryAfter} s' or '${retryAfter} ms'`,
+        'QlogWarning',
+      );
     }
   } catch {
     seconds ??= NaN;

@@ -58,9 +58,10 @@ runTests({
 
   async 'both clients refuse a key that pg-native would change'(queue) {
     for (const pool of [new pg.Pool(), new pg.native.Pool()]) {
-      for (const dedupId of ['a\0b', Buffer.of(1, 0, 2), Buffer.of(0xfc)]) {
+      for (const dedupId of ['a\0b', Buffer.of(1, 0, 2)]) {
         await assert.rejects(qlog.push(pool, queue, 1, { dedupId }), { code: '22021' });
       }
+      await assert.rejects(qlog.push(pool, queue, 1, { dedupId: Buffer.of(0xfc) }), TypeError);
       for (const dedupId of ['é', Buffer.from('é')]) await qlog.push(pool, queue, 1, { dedupId });
       await pool.end();
     }

@@ -59,27 +59,15 @@ async function assertBytesArrive(queue, push) {
   assert.deepEqual(rows, payloads.map(stored));
 }
 
-/** Two objects as dedup ids are refused, or both their messages are stored. Returns how many. */
-async function assertObjectsDiffer(queue, transaction) {
-  let stored = 0;
-  for (const order of [1, 2]) {
-    await transaction((tx) => qlog.push(tx, queue, order, { dedupId: { order } })).then(
-      () => stored++,
-      (error) => assert.match(error.message, /must be a string, not a plain object/),
-    );
+/** An object is refused as a key, but not a text that looks like one. */
+async function assertObjectsRefused(queue, transaction) {
+  for (const options of [{ dedupId: { order: 1 } }, { partition: { order: 1 } }]) {
+    const pushed = transaction((tx) => qlog.push(tx, queue, 1, options));
+    await assert.rejects(pushed, /must be a string or an integer/);
   }
-  // A text that looks like such an object is allowed, and so is an object with a text of its own.
-  const texts = ['[object Object]', 'urn:7'];
-  for (const dedupId of [texts[0], new URL(texts[1])]) {
-    await transaction((tx) => qlog.push(tx, queue, 0, { dedupId }));
-  }
+  await transaction((tx) => qlog.push(tx, queue, 0, { dedupId: '[object Object]' }));
   const rows = await sql('SELECT dedup_id FROM qlog.queue_pop($1::text, 100)', queue);
-  assert.equal(rows.length, stored + texts.length);
-
-  // As a partition, such an object loses no message.
-  await transaction((tx) => qlog.push(tx, queue, 0, { partition: { order: 1 } }));
-  assert.equal((await sql('SELECT 1 FROM qlog.queue_pop($1::text, 100)', queue)).length, 1);
-  return stored;
+  assert.deepEqual(rows, [['[object Object]']]);
 }
 
-module.exports = { assertBatchesArrive, assertBytesArrive, assertObjectsDiffer };
+module.exports = { assertBatchesArrive, assertBytesArrive, assertObjectsRefused };

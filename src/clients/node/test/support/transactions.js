@@ -2,7 +2,7 @@
 'use strict';
 
 const assert = require('node:assert/strict');
-const { assertBatchesArrive, assertObjectsDiffer } = require('./awkward');
+const { assertBatchesArrive, assertObjectsRefused } = require('./awkward');
 const { qlog, newQueue, sql, stat } = require('./database');
 
 const ODD = 'é😀 "\\\' ?, $1 $$ :a {}';
@@ -51,7 +51,7 @@ async function assertPushesJoin(transaction) {
   );
   await assert.rejects(transaction((tx) => qlog.push(tx, queue, 1, { dedupId: 'a\0b' })));
   await assertBatchesArrive(await newQueue(), transaction);
-  await assertObjectsDiffer(await newQueue(), transaction);
+  await assertObjectsRefused(await newQueue(), transaction);
 }
 
 module.exports = { assertPushesJoin };
