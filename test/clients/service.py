@@ -1,6 +1,7 @@
 """The service of doc/howto/services.md: service.py PORT DIRECTORY. It appends a line for each request to the file "calls".
 
 It refuses the next request if the file "ban" exists, and all requests for the path /down. The text "slow" waits for the file "gate".
+A POST to /moved/STATUS is redirected with that status, and any GET succeeds.
 """
 
 import json
@@ -21,10 +22,20 @@ class Service(BaseHTTPRequestHandler):
             print(json.dumps({"path": self.path, "is_refused": is_refused, "texts": texts}), file=calls)
         while "slow" in texts and not (directory / "gate").exists():
             time.sleep(0.02)
+        if self.path.startswith("/moved/"):
+            self.send_response(int(self.path.removeprefix("/moved/")))
+            self.send_header("Location", "/")
+            self.end_headers()
+            return
         self.send_response(429 if is_refused else 200)
         self.send_header("Retry-After", "600" if self.path == "/down" else "1")
         self.end_headers()
         self.wfile.write(json.dumps([[len(text)] for text in texts]).encode())
+
+    def do_GET(self):
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(b"[[0]]")
 
     def log_message(self, *_):
         pass

@@ -112,6 +112,15 @@ foreach my $language (sort keys %programs)
 	await($db, $is_empty);
 	is($db->value('select vector ->> 0 from embeddings where id = 3'), 5, "$language: it leaves the newer result too");
 	stop_runners();
+
+	local $ENV{EMBED_URL} = "http://127.0.0.1:$port/moved/301";
+	$db->value(q{update documents set body = 'redirected' where id = 3});
+	start_runner($language, 'the-worker');
+	await($db, q{count(*) = 0 from qlog_messages where queue = 'embed' and state <> 'dead'});
+	like($db->value(q{select string_agg(reason, '') from qlog_dead_letters where payload ->> 'body' = 'redirected'}),
+		qr/HTTP (Error )?301/, "$language: a redirect fails the job");
+	is($db->value('select vector ->> 0 from embeddings where id = 3'), 5, "$language: and stores nothing");
+	stop_runners();
 }
 
 my $db = QlogWire->to($node, dbname => 'python', user => 'app');
@@ -140,6 +149,17 @@ subtest 'webhooks' => sub {
 
 	is($db->value("select partition from ($pauses) as paused"), 'down', 'the page shows its key');
 	like($db->value("select split_part from ($errors) as errors"), qr/HTTP Error 429/, 'and what it has said');
+	stop_runners();
+};
+
+subtest 'a webhook that is redirected keeps its event' => sub {
+	my $moved = q{from qlog_messages where queue = 'webhooks' and partition ~ '^30'};
+
+	$db->value(qq{select queue_push('webhooks', json_build_object('url', 'http://127.0.0.1:$port/moved/' || status, 'event', json_build_array('e')), status)
+		from unnest(array['301', '302', '303', '307', '308']) as status});
+	start_runner('python', 'webhooks-and-a-limit-for-each-tenant');
+	await($db, "count(*) = 0 $moved and last_error is null");
+	is($db->value("select count(*) $moved and last_error ~ ('HTTP Error ' || partition)"), 5, 'each job has failed, and names the status');
 	stop_runners();
 };
 $node->stop;
