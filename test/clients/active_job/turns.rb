@@ -35,6 +35,7 @@ Server = Struct.new(:jobs) do
 
   def insist(sql, *values)
     return values.last > 3 ? [[1]] : [] if sql.include?('retry_limit')
+    return [[1]] if sql.include?('queue_renew')
 
     job, delay = values
     job.visible_at = QlogAdapter.now + delay.to_f

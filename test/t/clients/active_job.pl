@@ -252,6 +252,27 @@ case 'suspects stay retries, and do not wait for a job that ran before them' => 
 	ends_with('long suspect suspect', '');
 };
 
+# The worker's question about the suspect's retry limit hangs, as it would in an outage.
+case 'a suspect does not start if another worker has run it meanwhile' => sub {
+	job('a', q{
+		QlogAdapter::Worker.prepend(Module.new do
+		  def last_attempt?(message)
+		    @answers.insist("DO 'BEGIN WHILE EXISTS (TABLE held) LOOP PERFORM pg_sleep(0.05); END LOOP; END'") if message.queue.end_with?('taken')
+		    super
+		  end
+		end)});
+	await('count(*) = 0 from qlog_messages');
+	$db->value(q{select queue_push('taken', '{"job_class": "Script", "arguments": ["suspect"]}')});
+	$db->value("select count(queue_nack(lease_id, retry_after => '0')) from queue_pop('taken')") while !holds("attempt >= 2 from qlog_messages where queue = 'taken'");
+	$db->value("select queue_rename('taken', 'active_job.taken')");
+	await_held(1);
+	$db->value("select queue_renew(lease_id, '1 ms') from qlog_leases");
+	await("count(*) = 1 from queue_pop('active_job.taken', auto_ack => true)");
+	$db->value('delete from held');
+	job('next');
+	ends_with('a next', '');
+};
+
 case 'an interrupted job saves in its ensure block' => sub {
 	my @ids = map { job($_, "begin; db.transaction { note 'undone'; $_ }; ensure; db.transaction { note 'saved' }; end") } qw(hold sleep);
 

@@ -2,9 +2,12 @@
 'use strict';
 
 const assert = require('node:assert/strict');
+const { spawn } = require('node:child_process');
 const { once } = require('node:events');
 const net = require('node:net');
+const { setTimeout: sleep } = require('node:timers/promises');
 const {
+  PACKAGE,
   qlog: { Runner, push },
   db,
   direct,
@@ -58,6 +61,43 @@ async function relayed(action) {
 
 // A pop whose answer is lost holds its messages for the lease.
 const shortLeases = () => newQueue({ lease: '3 s', retry_limit: -1, retry_delay: '0' });
+
+const CANCEL_READY = `
+  WITH gone AS (DELETE FROM qlog.qlog_messages WHERE queue = $1 AND state = 'ready' RETURNING 1)
+  SELECT count(*) FROM gone`;
+
+/**
+ * Runs an action beside a runner in a child process, and returns the payloads that have started.
+ * The job 'stop' suspends that process, and 'new' ends it.
+ */
+async function stoppable(queue, action) {
+  const program = `
+    const { Runner } = require(${JSON.stringify(PACKAGE)});
+    const runner = new Runner({}, { '${queue}'({ payload }) {
+      require('node:fs').writeSync(1, payload + ' ');
+      if (payload === 'stop') process.kill(process.pid, 'SIGSTOP');
+      if (payload === 'new') runner.stop();
+    } }, { concurrency: 2, log() {} });
+    runner.run();`;
+  const child = spawn(process.execPath, ['-e', program], { stdio: ['ignore', 'pipe', 'inherit'] });
+  const closed = once(child, 'close');
+  let started = '';
+  child.stdout.on('data', (data) => (started += data));
+  try {
+    await action(child);
+    await closed;
+  } finally {
+    child.kill('SIGKILL');
+  }
+  return started;
+}
+
+/** Finishes so many messages as another worker would, once their lease has ended. */
+const takeOver = (queue, count) =>
+  until(async () => {
+    await sql('SELECT FROM qlog.queue_pop($1::text, 2, auto_ack => true)', queue);
+    return (await stat(queue, 'acked')) === String(count);
+  });
 
 runTests(
   {
@@ -163,6 +203,40 @@ runTests(
         );
         assert.equal(await stat(queue, 'popped, acked'), '1 1');
       }),
+
+    async 'a process that has stood still starts no job that another worker has run'() {
+      const queue = await shortLeases();
+      for (const payload of ['stop', 'taken']) await push(db, queue, payload);
+      const started = await stoppable(queue, async (child) => {
+        await until(async () => (await stat(queue, 'popped')) === '2');
+        await takeOver(queue, 2);
+        await push(db, queue, 'new');
+        child.kill('SIGCONT');
+      });
+      assert.equal(started, 'stop new ');
+    },
+
+    async 'nor a job whose pop it reads only then'() {
+      const queue = await shortLeases();
+      const waits = async () => (await stat(queue, 'waiting')) === '1';
+      const started = await stoppable(queue, async (child) => {
+        // The wait of a pop may end just before the signal. Then the job stays ready.
+        await until(async () => {
+          child.kill('SIGCONT');
+          await until(waits);
+          child.kill('SIGSTOP');
+          await push(db, queue, 'taken');
+          await sleep(500);
+          const [[missed]] = await sql(CANCEL_READY, queue);
+          return missed === '0';
+        });
+        await takeOver(queue, 1);
+        await sleep(500); // The lease is as short as the longest pop that a runner trusts.
+        await push(db, queue, 'new');
+        child.kill('SIGCONT');
+      });
+      assert.equal(started, 'new ');
+    },
 
     async 'a slow statement is left alone'(queue) {
       await sql(`CREATE TABLE slow (n int);

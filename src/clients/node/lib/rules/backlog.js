@@ -50,9 +50,11 @@ class Lane {
    */
   mustGoBack(now, freeSlots) {
     if (this.lease.lost || this.lease.refusesAny(this.messages)) return true;
-    // A lane that has just got its slot runs at least one call, so that it makes progress.
-    if (!this.#hasStarted) return false;
     const mayHaveExpired = now > this.lease.timeAt(1);
+
+    // A lane that has just got its slot runs at least one call, so that it makes progress even
+    // under a very short lease. But if the process has stood still, another worker may have it.
+    if (!this.#hasStarted) return mayHaveExpired && this.lease.isStale(now);
 
     // A lease is stale if it was popped a while ago. If no slot is free either, the rest of this
     // lane would keep more urgent messages from being popped.

@@ -50,7 +50,7 @@ test('removed lanes free their places', () => {
 test('the rest of a lane goes back if it might overtake, has expired or holds others up', () => {
   const messages = messagesIn('a', 'a');
   const lane = new Lane(leaseOf(messages), messages);
-  assert.equal(lane.mustGoBack(9000, 0), false, 'its first job always starts');
+  assert.equal(lane.mustGoBack(6000, 0), false, 'its first job starts while the lease lasts');
   const first = lane.takeNext();
   assert.deepEqual([lane.mustGoBack(250, 0), lane.mustGoBack(251, 0)], [false, true]);
   assert.deepEqual([lane.mustGoBack(6000, 1), lane.mustGoBack(6001, 1)], [false, true]);
@@ -58,6 +58,14 @@ test('the rest of a lane goes back if it might overtake, has expired or holds ot
   assert.equal(lane.mustGoBack(0, 1), false);
   lane.haltAfter(first);
   assert.equal(lane.mustGoBack(0, 1), true);
+});
+
+test('a first job starts after the end of its lease only if the pop is fresh', () => {
+  const laneWith = (lease_ms) =>
+    new Lane(leaseOf(messagesIn(''), policy({ lease_ms })), messagesIn(''));
+  assert.equal(laneWith('6000').mustGoBack(6001, 1), true);
+  const brief = laneWith('1');
+  assert.deepEqual([brief.mustGoBack(250, 1), brief.mustGoBack(251, 1)], [false, true]);
 });
 
 test('nothing of a lost lease starts', () => {
