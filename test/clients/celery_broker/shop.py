@@ -67,8 +67,10 @@ def step(task: Any, name: str, gate: str, retries: int = 0) -> None:
     note(name)
 
 
-def try_to_send(task: Any, queue: str, url: str | None = None) -> None:
+def try_to_send(task: Any, queue: str, url: str | None = None, gate: str | None = None) -> None:
     """Note the queue, and whether the send has failed."""
+    if gate:
+        hold(gate)
     try:
         task.app.send_task("note", ["sent"], queue=queue, retry=False, connection=url and task.app.connection(url, connect_timeout=0.1))
     except OperationalError:
@@ -77,14 +79,14 @@ def try_to_send(task: Any, queue: str, url: str | None = None) -> None:
         note(f"sent:{queue}")
 
 
-def make_app(queue: str, folder: str, is_new_release: bool = False, **settings: Any) -> Celery:
+def make_app(queue: str, folder: str, is_new_release: bool = False, is_no_ack: bool = False, **settings: Any) -> Celery:
     """All names begin with `queue`, so that tests do not meet."""
     made = Celery(fixups=[])
     made.conf.update({
         "broker_transport": "qlog_pg.celery:Transport", "broker_url": "postgresql://", "result_backend": f"file://{folder}",
         "task_acks_late": True, "task_reject_on_worker_lost": True, "worker_lost_wait": 0.1,
         "task_default_queue": queue, "control_exchange": queue, "event_exchange": f"{queue}.events",
-        "task_queues": [Queue(queue), Queue(f"{queue}.feeds", Exchange(f"{queue}.topics", "topic"), "feed.#"), Broadcast(f"{queue}.all")],
+        "task_queues": [Queue(queue, no_ack=is_no_ack), Queue(f"{queue}.feeds", Exchange(f"{queue}.topics", "topic"), "feed.#"), Broadcast(f"{queue}.all")],
         **settings})
     for function in (note, add, total, hold, linger, kill_worker, kill_child, refuse, fail_twice, step, try_to_send):
         made.task(function, name=function.__name__, bind=function in (fail_twice, step, try_to_send), shared=False)

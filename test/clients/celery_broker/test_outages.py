@@ -10,12 +10,13 @@ from unittest import mock
 
 import pytest
 from celery import chain, chord
+from celery.signals import task_received
 from celery.worker.heartbeat import Heart
 from conftest import ADMIN, IS_FULL_RUN, PATIENCE, Shop, direct_url, slow, until
 from kombu.asynchronous import Hub
 from kombu.asynchronous.semaphore import LaxBoundedSemaphore
 from kombu.exceptions import OperationalError
-from qlog_pg.celery import full_server, outages, prefetched
+from qlog_pg.celery import full_server, outages
 from qlog_pg.celery.loop import Loop
 from qlog_pg.celery.urls import is_same_broker
 
@@ -134,23 +135,31 @@ def test_prefetched_tasks_wait_for_the_end_of_an_outage(shop: Shop) -> None:
 
 
 @pytest.mark.parametrize("prefetch, expected", [(2, [0, 1]), (3, [0, 1, 2])])
-def test_held_tasks_start_first_and_without_a_pop(
-    shop: Shop, monkeypatch: pytest.MonkeyPatch, prefetch: int, expected: list[int]
-) -> None:
+def test_held_tasks_start_first_and_without_a_pop(shop: Shop, prefetch: int, expected: list[int]) -> None:
     """The test plays a worker without remote control, whose last renewal has found no server."""
     semaphore, started = LaxBoundedSemaphore(0), []
-    monkeypatch.setitem(prefetched._semaphores, None, semaphore)
+
+    class Request(SimpleNamespace):
+        def execute_using_pool(self, _: object) -> None:
+            started.extend(self.message.decode()[0])
+
+    def receive(message: object) -> None:
+        request = Request(message=message)
+        task_received.send(sender=consumer, request=request)
+        consumer.on_task_request(request)
+
+    consumer = mock.Mock(pool=mock.Mock(is_green=False), controller=mock.Mock(semaphore=semaphore))
+    consumer.on_task_request = lambda request: semaphore.acquire(lambda: request.execute_using_pool(consumer.pool))
     shop.configure(broker_transport_options={"lease": "1 h"})
     for number in range(3):
         shop.send("note", number)
     with shop.app.connection() as connection:
         channel, transport = connection.channel(), connection.transport
         channel.basic_qos(prefetch_count=2)
-        channel.basic_consume(shop.queue, False, lambda task: semaphore.acquire(started.extend, task.decode()[0]), "tag")
+        channel.basic_consume(shop.queue, False, receive, "tag")
         for _ in range(2):
             until(channel.deliver)
-        transport.database.is_away = True
-        transport._deliver_next()
+        transport.database.away_at = time.monotonic()
         for _ in range(3):
             semaphore.grow()
         assert started == []
@@ -158,16 +167,6 @@ def test_held_tasks_start_first_and_without_a_pop(
         time.sleep(0.02)  # A worker with few free places pauses between two pops.
         transport._deliver_next()
         assert started == expected
-
-
-def test_nothing_is_held_back_without_the_private_list_of_kombu(monkeypatch: pytest.MonkeyPatch) -> None:
-    semaphore = mock.Mock(spec=["acquire"])
-    monkeypatch.setitem(prefetched._semaphores, "hub", semaphore)
-    tasks = prefetched.Prefetched()
-    tasks.attach("hub")
-    tasks.hold_back()
-    tasks.let_go()
-    semaphore.acquire.assert_not_called()
 
 
 def test_a_task_waits_only_for_its_own_broker(shop: Shop) -> None:
@@ -180,9 +179,8 @@ def test_a_task_waits_only_for_its_own_broker(shop: Shop) -> None:
     until(lambda: shop.states() == [] or WAITS in shop.log())
     assert shop.runs() == ["failed:other"] * 2 + ["mail"] * 10
 
-    shop.send("hold", "gate")
-    shop.send("try_to_send", shop.queue, direct_url("app", application_name="respelled"))
-    until(lambda: shop.states() == ["leased"] * 2)
+    shop.send("try_to_send", shop.queue, direct_url("app", application_name="respelled"), "gate")
+    until(lambda: "gate" in shop.runs())
     with shop.outage():
         (shop.folder / "gate").touch()
         until(lambda: WAITS in shop.log() or f"failed:{shop.queue}" in shop.runs())
@@ -223,8 +221,9 @@ def test_a_heartbeat_does_not_wait_for_the_end_of_an_outage(shop: Shop, monkeypa
         (_, beat, arguments), _ = heart.timer.call_repeatedly.call_args
         monkeypatch.setattr("kombu.utils.functional.sleep", lambda _: pytest.fail("the heartbeat waits"))
         with shop.outage():
+            began_at = time.monotonic()
             beat(*arguments)
-            assert connection.transport.database.is_away
+            assert connection.transport.database.away_at > began_at
 
 
 @pytest.mark.parametrize("url, is_same", [

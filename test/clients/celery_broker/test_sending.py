@@ -128,6 +128,22 @@ def test_wrong_settings() -> None:
         Connection("postgresql:///postgres", transport=Transport).connect()
 
 
+@pytest.mark.parametrize("setting", [True, {"cert_reqs": 2}])
+def test_broker_use_ssl_is_refused(shop: Shop, setting: object) -> None:
+    # Kombu shares connections among the applications that have the same URL.
+    shop.configure(broker_url=direct_url("app", application_name=shop.queue), broker_use_ssl=setting)
+    with pytest.raises(ValueError, match="remove that setting.*sslmode=verify-full"):
+        shop.send("note", "in the clear")
+    with pytest.raises(ValueError, match="broker_use_ssl"), psycopg.connect() as db, send_through(db):
+        shop.send("note", "in a transaction")
+    assert shop.worker("solo").wait(PATIENCE) != 0
+    assert "cannot obey broker_use_ssl" in shop.log()
+
+    shop.configure(broker_use_ssl=False)
+    shop.send("note", "plain")
+    assert shop.states() == ["ready"]
+
+
 def test_the_package_alone_imports_nothing_of_celery() -> None:
     program = "import sys; from qlog_pg import *; print([name for name in sys.modules if 'celery' in name or 'kombu' in name])"
     assert subprocess.check_output([sys.executable, "-c", program], text=True) == "[]\n"

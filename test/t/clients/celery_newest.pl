@@ -14,6 +14,7 @@ plan skip_all => 'micromamba is not installed' unless $ENV{TEST_CONDA};
 local $ENV{PYTHONPATH} = "$ENV{TEST_INPUTS}/doc/clients/python";
 
 # Each part has its own server and time limit.
-suites_ok(pytest("$ENV{TEST_CONDA}/bin/python"), "$ENV{TEST_INPUTS}/test/clients/celery_broker", '-k', $_) foreach 'not test_outages', 'test_outages';
+suites_ok(pytest("$ENV{TEST_CONDA}/bin/python"), "$ENV{TEST_INPUTS}/test/clients/celery_broker", '-k', $_)
+  foreach 'not test_outages and not test_lost_leases', 'test_outages', 'test_lost_leases';
 
 done_testing();
