@@ -151,6 +151,27 @@ BEGIN \; SET LOCAL qlog.job_transaction = 'on, lock';
 ROLLBACK;
 SELECT FROM pg_advisory_unlock_all();
 
+-- qlog.session_digest changes with what outlasts a transaction, also with a custom setting or the role.
+SELECT current_setting('qlog.session_digest') AS digest \gset
+PREPARE is_same AS SELECT current_setting('qlog.session_digest') = :'digest' AS is_same;
+BEGIN \; SET LOCAL app.owner = 'ann' \; SELECT FROM set_config('work_mem', '777', true) \; COMMIT;
+BEGIN \; SET LOCAL qlog.job_transaction = unguarded \; SET app.owner = 'ann' \; COMMIT;
+SET qlog.require_ack = off;
+BEGIN ISOLATION LEVEL SERIALIZABLE READ ONLY DEFERRABLE \; EXECUTE is_same \; COMMIT;
+SET app.owner = 'ann';
+EXECUTE is_same;
+SELECT current_setting('qlog.session_digest') AS of_ann \gset
+SET app.owner = 'bob';
+SELECT current_setting('qlog.session_digest') = :'of_ann' AS is_same;
+SET app.owner = '';
+SET ROLE pg_monitor;
+EXECUTE is_same;
+RESET ROLE;
+EXECUTE is_same;
+SET qlog.session_digest = '1';
+RESET qlog.require_ack;
+DEALLOCATE is_same;
+
 -- The locks may lie in any partition of the lock table.
 SELECT count(pg_advisory_lock(key)) FROM generate_series(101, 200) AS key;
 BEGIN \; SET LOCAL qlog.job_transaction = 'on, unlock' \; SELECT count(pg_advisory_lock(key)) FROM generate_series(151, 300) AS key \; ROLLBACK;

@@ -102,6 +102,7 @@ class Payment < ActiveRecord::Base
   self.primary_key = 'id'
   before_save { Payment.create!(id: 102, amount: 1) && throw(:abort) if id == 101 }
   after_commit { warn "committed #{id} at depth #{Payment.connection.open_transactions}" }
+  after_commit { Payment.connection.execute('SET app.tenant = ann') if id == 103 }
 end
 
 # As outside a job, the rollback of a block that has joined another undoes nothing. So only 103 stays.
@@ -112,6 +113,8 @@ def roll_back_partly
 end
 
 def handle(job)
+  raise 'the tenant of another job' if query("SELECT current_setting('app.tenant', true)") == ['ann']
+
   roll_back_partly if job.payload.include?('partly')
   survive_deadlock if job.payload.include?('nested') && !@has_met_deadlock
   insert(job)

@@ -33,6 +33,7 @@ class Worker
   INTERRUPTED = '40003'
   POP = "SELECT lease_id, message_id, payload::text, extnamespace::regnamespace::text,
            pg_postmaster_start_time()::text FROM queue_pop(?), pg_extension WHERE extname = 'qlog'"
+  SETTINGS = "SELECT current_setting('qlog.session_digest', true)"
   OUTLASTED = "SELECT name
     FROM unnest(ARRAY['idle_in_transaction_session_timeout', 'transaction_timeout']) AS name
     WHERE current_setting(name, true)::interval BETWEEN '1 ms' AND ? * interval '1 s'
@@ -105,13 +106,21 @@ class Worker
   def attempt(job)
     db = ActiveRecord::Base.connection
     job.connection = db.raw_connection
-    committed = db.transaction { transact(job) }
+    committed = commit(db) { transact(job) }
     Failure.new(nil, 'the handler rolled back') unless committed
   rescue Exception => e # rubocop:disable Lint/RescueException
     Failure.new(lost?(db, e) ? INTERRUPTED : sqlstate(e), "#{e.class}: #{e.message}")
   ensure
     db&.disconnect! unless committed # A killed thread may leave its transaction open.
     ActiveRecord::Base.connection_pool.release_connection
+  end
+
+  # The job's own settings end with its transaction, but those of an after_commit callback stay.
+  def commit(db, &block)
+    settings = query(SETTINGS)
+    committed = db.transaction(&block)
+    db.disconnect! if committed && query(SETTINGS) != settings
+    committed
   end
 
   # After a deadlock, Active Record may have closed the connection itself.

@@ -24,6 +24,7 @@
 #include "postmaster/bgworker_internals.h"
 #include "storage/proc.h"
 #include "utils/acl.h"
+#include "utils/guc_tables.h"
 #include "utils/jsonfuncs.h"
 #include "utils/wait_event.h"
 
@@ -316,6 +317,18 @@ qlog_new_tranche(const char *name)
 	LWLockRegisterTranche(tranche, name);
 #endif
 	return tranche;
+}
+
+/* All settings, including the custom ones that no library defines. Since version 16, the array is allocated anew. */
+static inline struct config_generic **
+qlog_all_settings(int *count)
+{
+#if PG_VERSION_NUM >= 160000
+	return get_guc_variables(count);
+#else
+	*count = GetNumConfigOptions();
+	return get_guc_variables();
+#endif
 }
 
 /* Version 19 has made an argument of a hook constant. */

@@ -148,7 +148,7 @@ async def work(job):
     await Script(job).run(job.payload)
 
 
-runner = (AsyncRunner if IS_ASYNC else Runner)("", {"atomic": work, "loose": Handler(work, atomic=False)}, concurrency=2, orm=orm, refuse_set=True)
+runner = (AsyncRunner if IS_ASYNC else Runner)("", {"atomic": work, "loose": Handler(work, atomic=False)}, concurrency=2, orm=orm)
 if IS_ASYNC:
     asyncio.run(runner.run())
 else:

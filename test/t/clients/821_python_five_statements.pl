@@ -1,5 +1,5 @@
 # A job of the Python package with one INSERT sends five statements, by the server's log: with each library, directly and behind a pooler.
-# An ORM's direct connection also gets the guard for its session, and loses it with the ack.
+# An ORM's direct connection also gets the guard for its session, and loses it after the COMMIT.
 # Needs: pgbouncer python3-psycopg python3-psycopg2 python3-sqlalchemy python3-django
 
 use strict;
@@ -29,10 +29,9 @@ foreach my $place (sort keys %places)
 
 		my $log = slurp_file($node->logfile, $start);
 		$of_process{$1} .= "$2; " while $log =~ m{^(\d+) LOG:  (?:statement|execute \S+): (?:/\* \w+ \*/ )?(.*)}mg;
-		my $mark = $library =~ /threads|asyncio/ ? 'on' : 'keep_settings';
-		my $guards_session = $mark eq 'keep_settings' && $place eq 'direct';
+		my $guards_session = $library =~ /django|sqlalchemy/ && $place eq 'direct';
 		my ($guard, $reset) = $guards_session ? ("SELECT set_config.'qlog.require_ack'[^;]*; ", 'RESET qlog.require_ack; ') : ('', '');
-		my $job = qr/${guard}BEGIN[^;]*; SET LOCAL qlog.job_transaction = '$mark, unlock'; INSERT INTO done[^;]*; SELECT \S*queue_ack[^;]*; ${reset}COMMIT; /;
+		my $job = qr/${guard}BEGIN[^;]*; SET LOCAL qlog.job_transaction = 'on, unlock'; INSERT INTO done[^;]*; SELECT \S*queue_ack[^;]*; COMMIT; $reset/;
 		my $jobs = () = join('', values %of_process) =~ /$job/g;
 
 		is($jobs, 6, "$place, $library: each job sends " . ($guards_session ? 'seven' : 'five') . ' statements');

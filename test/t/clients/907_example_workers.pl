@@ -139,7 +139,7 @@ trouble 'nested transactions of a handler' => sub {
 	ends_with($php, [2], [1]);
 };
 
-trouble 'blocks that the application rolls back' => sub {
+trouble 'blocks that the application rolls back, and a SET in after_commit that must not reach the next job' => sub {
 	$ruby->push_jobs('1:partly', 2);
 	$ruby->start;
 	ends_with($ruby, [ 1, 2, 103 ], []);

@@ -118,6 +118,18 @@ case 'a job commits with its transaction, and runs outside one' => sub {
 	ends_with("a b'?\\ c uncommitted", '');
 };
 
+# The pool gives the next job the connection that came back last.
+case "a job's SET does not reach later jobs, and only a SET costs the connection" => sub {
+	my $look = q{note db.select_value("SELECT concat('tenant=', current_setting('app.tenant', true))")};
+	my $run = sub { job('a', $_[0]); await("count(*) = 0 from qlog_messages where state <> 'dead'") };
+
+	$run->(q{db.execute('SET app.tenant = ann')});
+	$run->($look . q{; db.execute('SET app.tenant = bob'); raise KeyError});
+	$run->($look . q{; $pid = db.select_value('SELECT pg_backend_pid()'); db.transaction { db.execute('SET LOCAL app.tenant = eve') }});
+	$run->($look . q{; note 'kept' if $pid == db.select_value('SELECT pg_backend_pid()')});
+	ends_with('a a a a kept tenant= tenant= tenant=', '');
+};
+
 case 'delays, bulk enqueueing and mailers' => sub {
 	job('a', q{
 		Script.set(wait: 0.2).perform_later('b')

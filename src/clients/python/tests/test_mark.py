@@ -7,7 +7,7 @@ from unittest import mock
 import libraries
 import psycopg
 import pytest
-from qlog_pg import AsyncRunner, Django, SQLAlchemy
+from qlog_pg import AsyncRunner
 from qlog_pg.db.connection import TracedAsyncConnection, TracedConnection
 from support import SCHEMA, sql
 
@@ -28,9 +28,6 @@ def seen_by_other_clients():
 
 
 class Each:
-    def reset_settings(self):
-        pass
-
     def assert_no_leak(self, change, **options):
         async def handle(job):
             seen.append((await self.value(job, LEFT_BEHIND)).removesuffix("on"))
@@ -45,7 +42,6 @@ class Each:
         assert seen_by_other_clients() == {"app"}
 
     def test_a_set_in_a_function_ends_with_the_job(self):
-        self.reset_settings()
         self.assert_no_leak(lambda job: self.value(job, CHOOSE_TENANT))
 
     @libraries.direct_only
@@ -56,7 +52,6 @@ class Each:
             await self.settle(job)
 
         seen = []
-        self.reset_settings()
         self.push(1, 2, 3)
         self.work_off(self.handled_by(handle, atomic=False))
         assert seen == ["app"] * 3
@@ -211,14 +206,12 @@ class TestAsyncDb(OnJobDb, libraries.AsyncDb):
 
 
 class TestDjango(Each, libraries.Dj):
-    def reset_settings(self):
-        self.orm = Django(reset_settings=True)
+    pass
 
 
 class TestSession(Each, libraries.Session):
-    def reset_settings(self):
-        self.orm = SQLAlchemy(self.engine, reset_settings=True)
+    pass
 
 
 class TestAsyncSession(Each, libraries.AsyncSession):
-    reset_settings = TestSession.reset_settings
+    pass

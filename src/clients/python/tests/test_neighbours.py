@@ -9,14 +9,13 @@ from unittest import mock
 
 import libraries
 import psycopg
-from qlog_pg import Django, SQLAlchemy
 from qlog_pg.db import job_db
 from support import sql, until
 
 
 @contextlib.contextmanager
-def behind_pooler():
-    """Lead all new connections to a PgBouncer with one session, which keeps what is left in it."""
+def behind_pooler(mode="transaction", sessions=1):
+    """Lead all new connections to a PgBouncer. In transaction mode, it never resets a session."""
     with tempfile.TemporaryDirectory(dir="/tmp") as folder:
         host, port = os.environ["PGHOST"], os.environ["PGPORT"]
         lines = [
@@ -27,8 +26,8 @@ def behind_pooler():
             f"unix_socket_dir = {folder}",
             "auth_type = trust",
             f"auth_file = {folder}/users",
-            "pool_mode = transaction",
-            "default_pool_size = 1",
+            f"pool_mode = {mode}",
+            f"default_pool_size = {sessions}",
             "user = postgres" if os.getuid() == 0 else "",  # It refuses to run as root.
         ]
         Path(folder).chmod(0o777)
@@ -45,9 +44,6 @@ def behind_pooler():
 
 @libraries.direct_only
 class Each:
-    def reset_settings(self):
-        pass
-
     def set_in_two_jobs(self, **runner):
         """Return what another client of the pooler finds afterwards."""
 
@@ -57,7 +53,6 @@ class Each:
             await self.settle(job)
             await self.value(job, "SET work_mem = 777")
 
-        self.reset_settings()
         self.new_queue(retry_limit=0)
         self.push(1, 2)
         with behind_pooler():
@@ -65,13 +60,12 @@ class Each:
             with psycopg.connect() as other:
                 return other.execute("SHOW work_mem").fetchone()[0]
 
-    def test_a_set_behind_a_pooler_is_logged_once_and_its_session_is_discarded(self):
-        assert (self.set_in_two_jobs(), self.stat("acked")) == ("4MB", (2,))
-        assert self.logged().count("may reach other clients") == 1
-
-    def test_refuse_set_refuses_only_what_outlasts_a_transaction(self):
-        assert (self.set_in_two_jobs(refuse_set=True), self.done()) == ("4MB", [1, 2])
+    def test_behind_a_pooler_only_what_outlasts_a_transaction_is_refused(self):
+        assert (self.set_in_two_jobs(), self.done()) == ("4MB", [1, 2])
         assert "use SET LOCAL" in self.dead(2)["1"]
+
+    def test_without_refuse_set_the_session_of_a_set_is_discarded(self):
+        assert (self.set_in_two_jobs(refuse_set=False), self.stat("acked")) == ("4MB", (2,))
 
 
 class OnJobDb(Each):
@@ -116,10 +110,8 @@ class TestAsyncDb(OnJobDb, libraries.AsyncDb):
 
 
 class TestDjango(Each, libraries.Dj):
-    def reset_settings(self):
-        self.orm = Django(reset_settings=True)
+    pass
 
 
 class TestSession(Each, libraries.Session):
-    def reset_settings(self):
-        self.orm = SQLAlchemy(self.engine, reset_settings=True)
+    pass

@@ -117,7 +117,7 @@ class WithOneConnection(Each):
 
 class TestDjango(WithOneConnection, libraries.Dj):
     def orms(self):
-        return Django(), Django(reset_settings=True)
+        return Django(), Django(reset_settings=False)
 
     async def driver(self, job):
         return connection.connection
@@ -130,7 +130,7 @@ class TestDjango(WithOneConnection, libraries.Dj):
 
 class TestSession(WithOneConnection, libraries.Session):
     def orms(self):
-        return SQLAlchemy(self.engine), SQLAlchemy(self.engine, reset_settings=True)
+        return SQLAlchemy(self.engine), SQLAlchemy(self.engine, reset_settings=False)
 
     async def driver(self, job):
         return job.session.connection().connection.driver_connection

@@ -295,7 +295,8 @@ class RoleOfAnOrm(flavors.Threads, RolesTest):
         alias = self.django_database(SERVER, "web")
         push_batch(db, self.queue, [1, 2, 3])
         conninfo = self.conninfo(SERVER, "web")
-        self.drain(Runner(conninfo, {self.queue: handle}, orm=Django(alias), concurrency=1))
+        orm = Django(alias, reset_settings=False)
+        self.drain(Runner(conninfo, {self.queue: handle}, orm=orm, concurrency=1))
         self.assertEqual((self.notes(), self.stat("acked, nacked")), (["1", "2", "3"], (3, 0)))
 
     def run_django_task(self, place, user, **options):
