@@ -80,6 +80,36 @@ RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$ BEGIN
 	PERFORM qlog_router.queue_pause(qlog_router.nodes_of(queue), queue, side);
 END $$;
 
+-- As on a node, these two answers need EXECUTE on the ones that they stand for.
+
+CREATE FUNCTION qlog_router.queue_fail(int[], bigint, uuid[], text, text) RETURNS SETOF bigint LANGUAGE plproxy ROWS 10
+AS $$ CLUSTER 'qlog'; RUN ON pg_catalog.unnest($1); SELECT * FROM queue_fail($2, $3, $4, $5); $$;
+CREATE FUNCTION queue_fail(lease_id bigint, message_ids uuid[] DEFAULT NULL, sqlstate text DEFAULT NULL, reason text DEFAULT NULL)
+RETURNS bigint LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$ BEGIN
+	PERFORM qlog_router.check_execute('@extschema@.queue_nack(bigint, uuid[], interval, text)');
+	IF sqlstate = 'QL005' THEN
+		PERFORM qlog_router.check_execute('@extschema@.queue_reject(bigint, uuid[], text)');
+	END IF;
+	RETURN (SELECT qlog_router.queue_fail(ARRAY[qlog_router.lease_node(lease_id)], qlog_router.local_lease(lease_id), message_ids, sqlstate, reason));
+END $$;
+COMMENT ON FUNCTION queue_fail(bigint, uuid[], text, text) IS
+'Calls the function of qlog with this name on the right nodes.
+It commits there at once.';
+
+CREATE FUNCTION qlog_router.queue_back_off(int[], bigint, uuid[], interval, text, boolean) RETURNS SETOF bigint LANGUAGE plproxy ROWS 10
+SET IntervalStyle = postgres
+AS $$ CLUSTER 'qlog'; RUN ON pg_catalog.unnest($1); SELECT * FROM queue_back_off($2, $3, $4, $5, $6); $$;
+CREATE FUNCTION queue_back_off(lease_id bigint, message_ids uuid[] DEFAULT NULL, retry_after interval DEFAULT NULL,
+                               reason text DEFAULT NULL, only_partition boolean DEFAULT false)
+RETURNS bigint LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$ BEGIN
+	PERFORM qlog_router.check_execute('@extschema@.queue_nack(bigint, uuid[], interval, text)');
+	RETURN (SELECT qlog_router.queue_back_off(ARRAY[qlog_router.lease_node(lease_id)],
+		qlog_router.local_lease(lease_id), message_ids, retry_after, reason, only_partition));
+END $$;
+COMMENT ON FUNCTION queue_back_off(bigint, uuid[], interval, text, boolean) IS
+'Calls the function of qlog with this name on the right nodes.
+It commits there at once.';
+
 -- A node decides what an omitted only_group or start_at means.
 
 CREATE OR REPLACE FUNCTION queue_redrive_1_1(queue text, consumer_group text DEFAULT NULL, batch int DEFAULT NULL, message_ids uuid[] DEFAULT NULL,

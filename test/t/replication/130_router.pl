@@ -92,6 +92,22 @@ gives(q{
 	select queue_ack(:lease_id, array[:'message_id'::uuid], true), queue_ack(:lease_id), queue_ack(-1), queue_renew(:lease_id) is null},
 	'1|t|1 1 1 1|1|bad 1 1|1|0|t', 'every answer finds the node of its lease');
 gives(q{
+	select queue_push('e', '1') \gset
+	select queue_fail(lease_id, array[message_id], '55P03', 'locked') from queue_pop('e');
+	select attempt, queue_fail(lease_id) from queue_pop('e', wait => '30 s');
+	select attempt, queue_fail(lease_id, sqlstate => 'QL005', reason => 'hopeless') from queue_pop('e', wait => '30 s');
+	select node, reason from qlog_dead_letters;
+	select queue_purge_dead('e'), queue_fail(-1), queue_back_off(-1)},
+	'1 1|1 2|1 1|hopeless 1|0|0', "queue_fail follows the node's rule");
+gives(q{
+	select queue_push('e', '1', 'down'), queue_push('e', '2', 'down'), queue_push('e', '3', 'up') \gset
+	set intervalstyle = sql_standard;
+	select queue_back_off(lease_id, null, '4 min', 'HTTP 503', true) from queue_pop('e', partition => 'down');
+	select payload from queue_pop('e', 10, auto_ack => true)}, '1 3', 'queue_back_off holds up only its key');
+is($nodes[1]->sql(q{select last_error, visible_at > now() + '1 min' from qlog_messages where queue = 'e' and payload::text = '1'}),
+	'HTTP 503|t', 'with its reason and its wait');
+$nodes[1]->sql(q{delete from qlog_messages where queue = 'e'});
+gives(q{
 	select queue_push('two', '1') \gset
 	select queue_subscribe('two', 'g', 'oldest') \gset
 	select count(*) from queue_pop('two', consumer_group => 'g', auto_ack => true);
