@@ -3,7 +3,7 @@
 
 const { checkText, numbered, withTexts } = require('./statement');
 
-// The application's options query.plain and prependSearchPath would change the statement or its result.
+// The options query.plain and prependSearchPath would change the statement or its result.
 const WHATEVER_ITS_OPTIONS = { type: 'SELECT', plain: false, supportsSearchPath: false };
 
 /** @type {(db: any) => boolean} */
