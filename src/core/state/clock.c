@@ -166,5 +166,5 @@ qc_clock_due(const QcState *st, int64_t due)
 	const QcClock *clock = &st->clock;
 
 	/* A correct retry time that is this late cannot be distinguished from a wrong one. */
-	return clock->back_us >= DAY_US && due >= clock->wrong_from ? due - clock->back_us : due;
+	return clock->back_us >= DAY_US && due >= clock->wrong_from && due != QC_NEVER ? due - clock->back_us : due;
 }

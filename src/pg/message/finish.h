@@ -23,7 +23,7 @@ extern void qlog_finish_check_privilege(const QlogQueue *queue, QlogName name);
 extern void qlog_finish_check_pusher(const QlogQueue *queue, const QcMessage *message, const char *verb);
 
 /* Convert the time at which a message is to be visible. Raises 22023, naming `argument`, for infinity. */
-extern int64 qlog_finish_due(TimestampTz at, const char *argument);
+extern int64 qlog_finish_due(TimestampTz at);
 
 /*
  * Stage a delete or a reschedule of a copy that was just locked, or of the transaction's own push if its

@@ -92,7 +92,7 @@ qlog_pgmq_record(const QcMessage *message, PgmqStanding standing, bool content, 
 	record->values[PGMQ_ENQUEUED_AT] = TimestampTzGetDatum(qlog_timestamptz(sent_at));
 	record->values[PGMQ_LAST_READ_AT] = TimestampTzGetDatum(qlog_timestamptz(Max(standing.read_at, sent_at)));
 	record->nulls[PGMQ_LAST_READ_AT] = standing.reads == 0;
-	record->values[PGMQ_VT] = TimestampTzGetDatum(standing.visible_at == PG_INT64_MAX ? DT_NOEND : qlog_timestamptz(standing.visible_at));
+	record->values[PGMQ_VT] = TimestampTzGetDatum(standing.visible_at >= QC_NEVER - 1 ? DT_NOEND : qlog_timestamptz(standing.visible_at));
 	record->values[PGMQ_MESSAGE] = payload.value;
 	record->nulls[PGMQ_MESSAGE] = payload.isnull;
 	record->values[PGMQ_HEADERS] = headers ? record_json(message->headers, message->headers_len) : (Datum) 0;
@@ -117,7 +117,7 @@ qlog_pgmq_standing(const QlogBacklogRow *row)
 int64
 qlog_pgmq_due(TimestampTz at)
 {
-	return TIMESTAMP_IS_NOBEGIN(at) ? 1 : Max(qlog_unix_us(at), 1);
+	return TIMESTAMP_IS_NOBEGIN(at) ? 1 : Min(Max(qlog_unix_us(at), 1), QC_NEVER - 1);
 }
 
 void

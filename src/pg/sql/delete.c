@@ -106,5 +106,5 @@ queue_reschedule(PG_FUNCTION_ARGS)
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	qlog_require(fcinfo, ARG_AT, "at");
 	qlog_refuse_while_restored(qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE)));
-	return delete_by_ids(fcinfo, qlog_finish_due(PG_GETARG_TIMESTAMPTZ(ARG_AT), "at"));
+	return delete_by_ids(fcinfo, qlog_finish_due(PG_GETARG_TIMESTAMPTZ(ARG_AT)));
 }
