@@ -21,7 +21,6 @@ const ways = {
     return producer.push('q', 1).finally(() => producer.close());
   },
   runner: () => runOne((job) => job.db.query('SELECT')),
-  unavailable: () => runOne(() => Promise.reject(new qlog.Unavailable('1 h'))),
 };
 
 ways[process.argv[2]]().then(() => console.log('done'));

@@ -40,14 +40,5 @@ def async_runner():
     asyncio.run(each.run())
 
 
-def unavailable():
-    def handle(job):
-        each.stop()
-        raise qlog_pg.Unavailable("1 h")
-
-    each = qlog_pg.Runner("", {"q": handle})
-    each.run()
-
-
 globals()[sys.argv[1]]()
 print("done")

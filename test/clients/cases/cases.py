@@ -164,14 +164,20 @@ class Limits(Case):
 
 
 class Failures(Case):
-    def test_conflicts_are_bounded(self):
-        self.new_queue(retry_limit=0)
-        self.push([1], ["fail", "40001"])
-        self.push([2], ["sql", "DO $$ BEGIN RAISE deadlock_detected; END $$"])
-        start = time.monotonic()
-        self.work_off()
-        self.assertEqual((sorted(self.seen("call")), sorted(self.dead(2))), ([1] * 11 + [2] * 11, [1, 2]))
-        self.assertGreater(time.monotonic() - start, 2, "the sum of the shortest delays")
+    def test_retries_follow_the_server(self):
+        self.sql("SELECT queue_reset(%s, 'retry_delay'), queue_set(%s, 'retry_jitter', '0')", self.queue, self.queue)
+        self.push([1], FAIL)
+        # The server's wait after the attempt n is 2 ^ (n - 2) seconds. Earlier attempts only save the test that time.
+        for _ in range(11):
+            self.sql("SELECT queue_nack(lease_id, retry_after => '0') FROM queue_pop(%s)", self.queue)
+        wait = "SELECT extract(epoch FROM visible_at - now()) FROM qlog_messages WHERE queue = %s AND state = 'retrying'"
+        with self.agent(on_death=True):
+            self.until(lambda: self.stat("nacked") == (12,))
+            self.assertTrue(512 < self.sql(wait, self.queue)[0][0] <= 1024)
+            self.assertEqual(self.seen("death"), [])
+            self.sql("UPDATE qlog_messages SET visible_at = now() WHERE queue = %s", self.queue)
+            self.until(lambda: self.seen("death"))
+        self.assertEqual((self.seen("call", "attempt"), list(self.dead(1))), ([12, 13], [1]))
 
     def test_batch_in_an_outage(self):
         self.new_queue(retry_delay="1 h")

@@ -1,4 +1,4 @@
-"""The option server_conflicts. The database needs qlog_jobs."""
+"""Conflicts, and the option server_conflicts. The database needs qlog_jobs."""
 
 import json
 import os
@@ -21,25 +21,30 @@ class Conflicts(Case):
     def await_calls(self, numbers: range, count: int) -> None:
         self.until(lambda: min(map(self.seen("call").count, numbers)) >= count)
 
-    def test_backlog_outlasts_a_lock_and_a_full_queue(self) -> None:
+    def test_backlog_outlasts_a_lock_and_a_full_or_paused_queue(self) -> None:
         holder, full = self.hold_lock(), self.new_queue(max_bytes=0)
+        paused = self.new_queue()
+        self.sql("SELECT queue_pause(%s, 'both')", paused)
         self.new_queue(retry_limit=0)
         self.push(range(5), "insert", ["sql", LOCK])
         self.push(range(5, 10), "insert", ["sql", f"SELECT queue_push('{full}', '0')"])
         self.push([10], ["step", LOCK], "insert")
-        with self.agent(server_conflicts=True, on_death=True):
-            self.await_calls(range(11), 3)
+        self.push([11], "insert", ["sql", f"SELECT queue_push('{paused}', '0')"])
+        with self.agent(on_death=True):
+            self.await_calls(range(12), 3)
             holder.commit()
-            self.sql("SELECT queue_reset(%s, 'max_bytes')", full)
+            self.sql("SELECT queue_reset(%s, 'max_bytes'), queue_resume(%s)", full, paused)
             self.until(self.is_empty)
-        self.assertEqual(self.done(), list(range(11)))
+        self.assertEqual(self.done(), list(range(12)))
         self.assertEqual(self.seen("death") + self.seen("log", "text", level="error"), [])
 
-    def test_lock_costs_attempts_without_the_option(self) -> None:
+    def test_each_conflict_counts_with_the_option_off(self) -> None:
         self.hold_lock()
+        self.new_queue(retry_limit=1)
         self.push([1], ["sql", LOCK])
-        self.work_off()
-        self.assertEqual((self.seen("call", "attempt"), list(self.dead(1))), ([1, 2, 3, 4], [1]))
+        self.push([2], ["sql", "DO $$ BEGIN RAISE deadlock_detected; END $$"])
+        self.work_off(server_conflicts=False)
+        self.assertEqual((sorted(self.seen("call", "attempt")), sorted(self.dead(2))), ([1, 1, 2, 2], [1, 2]))
 
     def test_batch_keeps_its_order(self) -> None:
         holder = self.hold_lock()
@@ -47,7 +52,7 @@ class Conflicts(Case):
         self.push(range(3), "insert")
         self.push([3], ["sql", LOCK], "insert")
         self.push(range(4, 8), "insert")
-        with self.agent({self.queue: {"batch": 8}}, server_conflicts=True):
+        with self.agent({self.queue: {"batch": 8}}):
             self.await_calls(range(3, 4), 3)
             self.assertEqual(self.done(), [0, 1, 2])
             holder.commit()
@@ -59,7 +64,7 @@ class Conflicts(Case):
         self.sql("SELECT queue_push(%s, '0', delay => '1 day')", self.queue)
         self.push(range(5), ["fail", "40001"])
         retrying = "SELECT 1 FROM qlog_messages WHERE queue = %s AND state = 'retrying' AND last_error ~ 'it failed'"
-        with self.agent(server_conflicts=True):
+        with self.agent():
             self.until(lambda: len(self.sql(retrying, self.queue)) == 5)
             self.assertEqual(self.sql("SELECT queue_cancel_delayed(%s)", self.queue), [(1,)])
         self.assertEqual(self.stat("depth"), (5,))
@@ -67,7 +72,7 @@ class Conflicts(Case):
     def test_hopeless_job_dies_once(self) -> None:
         self.new_queue(retry_limit=1)
         self.push([1], ["fail", "55P03"])
-        self.work_off(drain=True, server_conflicts=True, on_death=True, all_deaths=True)
+        self.work_off(drain=True, on_death=True)
         self.assertEqual(self.seen("call", "attempt"), [1] * 17 + [2])
         self.assertIn("it failed", self.dead(1)[1])
         self.assertEqual(self.seen("death", "text"), ["it failed"])
@@ -80,7 +85,7 @@ class Conflicts(Case):
         self.push([3], ["sql", "DO $$ BEGIN RAISE 'exceeds temp_file_limit' USING ERRCODE = '53400'; END $$"])
         waiting = """SELECT attempt FROM qlog_messages
                      WHERE queue = %s AND state = 'retrying' AND visible_at > now() + '30 min'"""
-        with self.agent(server_conflicts=True, retry_delay="1 h"):
+        with self.agent(retry_delay="1 h"):
             self.until(lambda: self.sql(waiting, self.queue) == [(1,)] * 3)
         self.assertEqual(sorted(self.seen("call")), [1, 2, 3])
 

@@ -70,7 +70,6 @@ async function handler(job) {
 const handlers = Object.keys(LIBRARIES).map((name) => [`${process.argv[2]}_${name}`, { handler, outcomes: true, resetAttempts: true }]);
 new Runner({}, Object.fromEntries(handlers), {
   concurrency: 2,
-  allDeaths: true,
   onDeath: (job) => console.log(`on_death: ${job.queue} ${job.payload} ${job.attempt}`),
   log: (text, error) => console.log(text, String(error)),
 }).run();

@@ -175,6 +175,6 @@ in_tasks = {f"{route}_asyncio": handler(WithDb, is_async=True)}
 if route == "direct":
     engine = create_async_engine("postgresql+asyncpg://")
     in_tasks["direct_asyncpg"] = handler(WithSession, SQLAlchemy(engine), is_async=True)
-options = {"concurrency": 2, "on_death": on_death, "all_deaths": True}
+options = {"concurrency": 2, "on_death": on_death}
 threading.Thread(target=Runner("", in_threads, **options).run, daemon=True).start()
 asyncio.run(AsyncRunner("", in_tasks, **options).run())

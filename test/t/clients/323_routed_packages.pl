@@ -40,6 +40,40 @@ push(pool, 'node', 1, { headers: { h: 1 }, ttl: '1 h', dedupId: 1, onDuplicate: 
 
 is($node->sql("select nacked, acked, delayed from qlog_stat_queues where queue = '$_'"), '1|1|1', "$_ acknowledges only after the handler's success")
   foreach qw(python node);
+
+# With default options, a job without retries outlasts a conflict. Its refusal then holds up the queue's other job.
+my %refused = (
+	python => [ 'python3', '-c', q{
+from qlog_pg import Runner, Unavailable
+calls = []
+def handle(job):
+    calls.append(job)
+    if len(calls) == 1:
+        job.db.execute("DO 'BEGIN RAISE lock_not_available; END'")
+    worker.stop()
+    raise Unavailable("4 min")
+worker = Runner("", {"python refused": handle}, on_death=print)
+worker.run()} ],
+	node => [ 'node', '-e', q{
+const { Runner, Unavailable } = require(`${process.env.TEST_INPUTS}/doc/clients/node`);
+let calls = 0;
+async function handle({ db }) {
+  if (++calls === 1) await db.query("DO 'BEGIN RAISE lock_not_available; END'");
+  worker.stop();
+  throw new Unavailable('4 min');
+}
+const worker = new Runner({}, { 'node refused': handle }, { onDeath: console.log });
+worker.run();} ]);
+foreach my $name (sort keys %refused)
+{
+	my $queue = "'$name refused'";
+
+	$node->sql(qq{select queue_create($queue, '{"retry_limit": 0}'); select queue_push($queue, '1')});
+	system_or_bail('timeout', $PostgreSQL::Test::Utils::timeout_default, @{ $refused{$name} });
+	is($node->sql("select state, last_error ~ 'unavailable' from qlog_messages where queue = $queue"), 'retrying|t', "$name lets the node judge both");
+	$node->sql("select queue_push($queue, '2')");
+	is($node->sql("select count(*) from queue_pop($queue)"), 0, 'and the node pauses the queue');
+}
 batches_ok($node, 'router', 'public');
 $node->stop;
 

@@ -97,11 +97,11 @@ connect_as_app();
 $db->value(q{create table notes (name text collate "C"); create table held (); create sequence conflicts;
 	select queue_create('active_job.default', '{"lease": "1 h"}')});
 
-# The worker reads only the version's number. 1.9 would follow 1.11 as a text.
+# The worker reads only the version's number.
 my $version = $db->value("select extversion from pg_extension where extname = 'qlog'");
-$node->safe_psql('shop', "update pg_extension set extversion = '1.9' where extname = 'qlog'");
+$node->safe_psql('shop', "update pg_extension set extversion = '1.11' where extname = 'qlog'");
 ok(!start()->finish, 'the worker refuses an outdated extension');
-like($app->output, qr/needs at least qlog 1\.11, but the database has qlog 1\.9; .* ALTER EXTENSION qlog UPDATE/, 'and names the command');
+like($app->output, qr/needs at least qlog 2\.0, but the database has qlog 1\.11; .* ALTER EXTENSION qlog UPDATE/, 'and names the command');
 $node->safe_psql('shop', "update pg_extension set extversion = '$version' where extname = 'qlog'");
 
 start(STOP_TIMEOUT => 1, PGCONNECT_TIMEOUT => 170);

@@ -15,8 +15,8 @@ local @ENV{qw(PGHOST PGPORT PGDATABASE PGUSER PYTHONPATH)} =
   ($node->host, $node->port, 'postgres', $node->sql('select current_user'), "$ENV{TEST_INPUTS}/doc/clients/python");
 
 my %programs = (
-	(map { ("Python's $_" => [ 'python3', "$ENV{TEST_INPUTS}/test/clients/oldest_extension.py", $_ ]) } qw(push producer celery runner async_runner unavailable)),
-	(map { ("Node.js's $_" => [ 'node', "$ENV{TEST_INPUTS}/test/clients/oldest_extension.cjs", $_ ]) } qw(push producer runner unavailable)),
+	(map { ("Python's $_" => [ 'python3', "$ENV{TEST_INPUTS}/test/clients/oldest_extension.py", $_ ]) } qw(push producer celery runner async_runner)),
+	(map { ("Node.js's $_" => [ 'node', "$ENV{TEST_INPUTS}/test/clients/oldest_extension.cjs", $_ ]) } qw(push producer runner)),
 	qlog_report => [ 'sh', '-c', 'qlog_report --output=- >/dev/null && echo done' ]);
 my @runners = ("Python's runner", "Node.js's runner");
 my @pushes = ("Python's push", "Node.js's push");
@@ -55,21 +55,22 @@ refused_ok(qr/the extension qlog is outdated.* run: ALTER EXTENSION qlog UPDATE/
 $node->sql("alter extension qlog update to '1.10'");
 works_ok('with qlog 1.10, because it checks nothing', @pushes);
 refused_ok(qr/qlog is older than 1\.11\n.* run: ALTER EXTENSION qlog UPDATE/, 'qlog 1.10', 'qlog_report');
-my $command = refused_ok(qr/needs at least qlog 1\.11, but the database has qlog 1\.10;/, 'qlog 1.10', @checking);
+$node->sql("alter extension qlog update to '1.11'");
+my $command = refused_ok(qr/needs at least qlog 2\.0, but the database has qlog 1\.11;/, 'qlog 1.11', @checking);
 is($node->sql("select popped from qlog_stat_queues where queue = 'q'"), 0, 'no message has lost an attempt');
 $node->sql($command);
 works_ok('after that command', @checking, 'qlog_report');
 
 $node->sql("set client_min_messages = error; create extension qlog_jobs version '1.3'");
-$command = refused_ok(qr/needs at least qlog_jobs 1\.11, but the database has qlog_jobs 1\.3;/, 'qlog_jobs 1.3', @runners);
+$command = refused_ok(qr/needs at least qlog_jobs 2\.0, but the database has qlog_jobs 1\.3;/, 'qlog_jobs 1.3', @runners);
 $node->sql($command);
 works_ok('after that command', @runners);
 
-# Only the numbers change here. As texts, 1.9 would follow 1.11, and 1.100 precede it. Another extension's version need not be a number.
+# Only the numbers change here. As a text, 10.0 would precede 2.0. Another extension's version need not be a number.
 $node->sql("update pg_extension set extversion = '1.9' where extname ~ '^qlog'; update pg_extension set extversion = '1.0beta' where extname = 'plpgsql'");
 is(refused_ok(qr/has qlog 1\.9 and qlog_jobs 1\.9;/, 'the number 1.9', $_), 'ALTER EXTENSION qlog UPDATE; ALTER EXTENSION qlog_jobs UPDATE', 'and names both commands')
   foreach @runners;
-foreach my $version (qw(1.11 1.100))
+foreach my $version (qw(2.0 10.0))
 {
 	$node->sql("update pg_extension set extversion = '$version' where extname ~ '^qlog'");
 	works_ok("with the number $version", @runners, 'qlog_report');
@@ -82,26 +83,18 @@ SKIP:
 	my $router = QlogNode->started('router', extension => 0, conf => [ 'fsync = off', "shared_preload_libraries = ''" ]);
 
 	$router->sql(qq{
-		create extension qlog_router version '1.0' cascade;
+		create extension qlog_router version '1.1' cascade;
 		create server qlog foreign data wrapper plproxy options (modular_mapping '1', p0 '${\ $node->connstr} dbname=postgres');
 		create user mapping for public server qlog;
 		select qlog_router.spread('{0}')});
 	local $ENV{PGPORT} = $router->port;
-	$router->sql(refused_ok(qr/needs at least qlog_router 1\.1, but the database has qlog_router 1\.0;/, 'qlog_router 1.0', @runners));
+	$router->sql(refused_ok(qr/needs at least qlog_router 1\.2, but the database has qlog_router 1\.1;/, 'qlog_router 1.1', @runners));
 
 	works_ok('through a router without the library', @pushes, "Python's producer", "Node.js's producer");
 	refused_ok(qr/add qlog to the router's shared_preload_libraries, and restart it/, 'a router without the library', @runners);
 	$router->append_conf('postgresql.conf', "shared_preload_libraries = 'qlog'");
 	$router->restart;
 	works_ok('through a router that preloads qlog', @runners);
-
-	# A router has no queue_back_off.
-	foreach my $name ("Python's unavailable", "Node.js's unavailable")
-	{
-		$node->sql("select queue_drop('q'); select queue_push('q', '1')");
-		like(output_of($name), qr/\Adone\n.*Unavailable only snoozes its job/s, "$name only snoozes through a router");
-		is($node->sql("select delayed, nacked from qlog_stat_queues where queue = 'q'"), '1|0', 'and the job loses no attempt');
-	}
 	$router->stop;
 }
 $node->stop;

@@ -16,8 +16,6 @@ export const runner = new Runner(
     log(text, error, level, fields) {
       console.log(JSON.stringify({ level: level ?? 'warn', text, error: `${error}`, ...fields }));
     },
-    allDeaths: true,
-    serverConflicts: true,
     onDeath(job, error) {
       console.log(`page the team: ${job.queue}: ${error}`); // stands for a call of a pager
     },

@@ -119,7 +119,7 @@ runTests(
         [queue]: { create: true, handler: (job) => write(job).then(worked.open) },
       };
       const schedules = [{ name: queue, cron: '0 0 1 1 *', queue, catchUp: '0 s' }];
-      // In this time it connects, pops, commits, waits in vain, and calls job_upkeep().
+      // In this time it connects, pops, commits, waits in vain, and asks about the upkeep.
       await running(handlers, { schedules }, () =>
         worked.then(() => new Promise((end) => setTimeout(end, 1200))),
       );

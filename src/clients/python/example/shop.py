@@ -137,9 +137,7 @@ def alert(job: Job[Any], error: BaseException) -> None:
 
 def make_runner() -> Runner:
     handlers = [endings.handler(end_export), years.handler(export_year, reset_attempts=True)]
-    return Runner(
-        "", handlers, timeout="1 min", on_death=alert, all_deaths=True, server_conflicts=True
-    )
+    return Runner("", handlers, timeout="1 min", on_death=alert)
 
 
 def worker() -> Runner:

@@ -55,7 +55,10 @@ class TestEndings(libraries.Db):
     def mourning(self, handle, all_deaths):
         self.told = []
         self.log.flush()
-        options = {"on_death": lambda *death: self.told.append(death), "all_deaths": all_deaths}
+        options = {
+            "on_death": lambda *death: self.told.append(death),
+            **({} if all_deaths else {"all_deaths": False}),
+        }
         return Runner("", {self.queue: handle}, **options)
 
     def expire(self):
@@ -238,7 +241,5 @@ class TestEndings(libraries.Db):
         assert "must not begin" in reasons['"{a}"']
         assert "came twice; a job gets only one event of each name" in reasons['"twice"']
         assert "must be a text" in reasons["7"]
-        with pytest.raises(ValueError, match="needs on_death"):
-            Runner("", {"q": print}, all_deaths=True)
         with pytest.raises(ValueError, match="has no steps"):
             Handler(print, batch=2, reset_attempts=True)

@@ -167,7 +167,7 @@ class Each:
 
         with spans_of_statements(self.provider), self.running(self.runner(handle)):
             until(lambda: self.stat("waiting") == (1,))
-            sql("SELECT pg_sleep(1.2)")  # The upkeep comes each second.
+            sql("SELECT pg_sleep(1.2)")  # It asks about the upkeep each second.
         assert self.paths() == []
 
     def test_failures_are_errors_and_a_snooze_is_none(self):

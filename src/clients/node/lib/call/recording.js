@@ -13,10 +13,10 @@ const { monotonicMs, sleep } = require('../time/clock');
 
 const SHARED_MAX = 16384; // characters in one call
 const SEARCH_MS = 60000; // for an extension that is not installed
+const CHECK_MS = 1000; // for one that is
 const PAUSE_MS = 100;
-const PAUSE_AFTER_MEMBER_MS = 10;
-const UPKEEP_MS = 1000;
 
+const UPKEEP_IS_STOPPED = 'SELECT WHERE qlog.qlog_upkeep_is_stopped()';
 const REPORT = `
   SELECT qlog_jobs.job_report(r.queue, r.id, r.progress::json, $2),
          ${GUARD_OFF}, set_config('synchronous_commit', 'off', true)
@@ -25,10 +25,6 @@ const REPORT = `
 class Recorder {
   #services;
   #statements;
-  /** When a member of a flow has last ended. */
-  #memberEndedAt = -Infinity;
-  #upkeepBeganAt = -Infinity;
-  #upkeepTookMs = 0;
   #searchedAt = monotonicMs();
 
   /** @param {import('../run/run').Services} services */
@@ -71,7 +67,6 @@ class Recorder {
     if (!this.#isInstalled) throw blameExtension(new Error(JOBS_MISSING));
 
     const results = encodeResults(policy, result, messages.length);
-    if (messages.some(isMember)) this.#memberEndedAt = monotonicMs();
     for (const [index, message] of messages.entries()) {
       // A batch may mix members with other jobs, which need no outcome.
       if (!policy.keepOutcomes && !isMember(message)) continue;
@@ -84,7 +79,7 @@ class Recorder {
   }
 
   /**
-   * Reports progress and calls job_upkeep(), until the run has ended.
+   * Reports progress and watches the upkeep, until the run has ended.
    * @param {{ calls: Call[] }} slots
    * @param {(statements: OwnStatements) => unknown} chore Is called in each round, and so needs no
    *   further connection.
@@ -95,7 +90,7 @@ class Recorder {
     while (!ended.aborted) {
       try {
         await this.#reportProgress(slots.calls);
-        if (this.#isUpkeepDue()) await this.upkeep();
+        await this.#checkIfDue();
       } catch (error) {
         // The same error twice in a row is logged only once. Errors are expected, and not logged,
         // after the run has ended or has stopped reconnecting (givenUp).
@@ -103,10 +98,7 @@ class Recorder {
         if (isNews) log('could not report progress or call job_upkeep():', error);
         lastError = String(error);
       }
-      // A member is a job of a flow. If the flow's last member has just ended, job_upkeep() must
-      // push the follow-up job, so the pause is shorter.
-      const memberJustEnded = monotonicMs() - this.#memberEndedAt < PAUSE_MS;
-      await sleep(memberJustEnded ? PAUSE_AFTER_MEMBER_MS : PAUSE_MS, { ref: false });
+      await sleep(PAUSE_MS, { ref: false });
       await chore(this.#statements);
     }
   }
@@ -117,39 +109,24 @@ class Recorder {
    */
   async #reportProgress(calls) {
     const reports = calls.flatMap((call) => call.takeProgress());
-    // Somebody may install the extension at any time. A report needs it now, and upkeep can wait.
-    const isWorthSearch = reports.length > 0 || monotonicMs() - this.#searchedAt > SEARCH_MS;
-    if (!this.#isInstalled && isWorthSearch) await this.#searchExtension();
     if (reports.length === 0) return;
+    if (!this.#isInstalled) await this.#searchExtension();
     if (!this.#isInstalled) throw new Error(JOBS_MISSING);
     await this.#statements.query(REPORT, [JSON.stringify(reports), this.#services.settings.group]);
   }
 
-  /**
-   * job_upkeep() is due each second. It is due sooner after a job of a flow (a member) has ended,
-   * because it pushes the flow's follow-up job once all members are done.
-   */
-  #isUpkeepDue() {
-    const now = monotonicMs();
-    const sinceUpkeepMs = now - this.#upkeepBeganAt;
-    const sinceMemberMs = now - this.#memberEndedAt;
-
-    // A slow job_upkeep() is called less often, so that it takes about a tenth of the time.
-    // A pause of more than a second would hold up the follow-ups.
-    if (sinceUpkeepMs <= Math.min(10 * this.#upkeepTookMs, UPKEEP_MS)) return false;
-
-    // job_upkeep() sees the member's end only once the ack has committed, at an unknown time. So it
-    // is called again whenever the time since the member's end has doubled.
-    const followsMember =
-      sinceMemberMs > PAUSE_AFTER_MEMBER_MS && sinceUpkeepMs > sinceMemberMs / 2;
-    return sinceUpkeepMs > UPKEEP_MS || followsMember;
+  /** The server does the upkeep itself, unless it has no process for that, or fails at it. */
+  async #checkIfDue() {
+    if (monotonicMs() - this.#searchedAt < (this.#isInstalled ? CHECK_MS : SEARCH_MS)) return;
+    await this.#searchExtension();
+    if (!this.#isInstalled) return;
+    const stopped = await this.#statements.query(UPKEEP_IS_STOPPED, []);
+    if (stopped.length > 0) await this.upkeep();
   }
 
   /** Lets the extension push the follow-ups that are due, and remove old outcomes. */
   async upkeep() {
     if (!this.#isInstalled) return;
-    const start = monotonicMs();
-    this.#upkeepBeganAt = start;
     try {
       await this.#statements.query('CALL qlog_jobs.job_upkeep()', []);
     } catch (error) {
@@ -159,7 +136,6 @@ class Recorder {
       if (!hasMovedOrGone) throw error;
       await this.#searchExtension();
     }
-    this.#upkeepTookMs = monotonicMs() - start;
   }
 }
 

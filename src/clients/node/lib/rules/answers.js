@@ -1,18 +1,15 @@
 // Which answer the messages of a failed call get, and how a failed batch is divided.
 'use strict';
 
-const { conflictDelayMs } = require('./backoff');
 const { Blameless, Reject, Snooze, StepFailed, Suspension, Unavailable } = require('./errors');
-const { isConflict, isPausedPush, isServerConflict } = require('./errors');
-const { lacksExtension, someCause } = require('./errors');
+const { isServerConflict, lacksExtension, someCause } = require('./errors');
 
 /**
  * @typedef {object} Failure
  * @property {unknown} error What the call has thrown.
  * @property {boolean} isCancelled Its messages are no longer ours.
  * @property {boolean} isBlameless Its transaction has failed through no fault of the job.
- * @property {number} timesPutOff How often this attempt was already released with a delay.
- * @property {boolean} [serverConflicts] The option of the runner.
+ * @property {boolean} serverConflicts The option of the runner.
  * @property {boolean} [skipsWaits] The run is the drain() of a test.
  */
 
@@ -20,21 +17,18 @@ const { lacksExtension, someCause } = require('./errors');
 
 /**
  * A release costs no attempt. A nack costs one, and a reject makes a dead letter. After a
- * "server conflict", queue_fail decides: mostly the job waits for free, as after a release.
+ * conflict, queue_fail decides: mostly the job waits for free, as after a release.
  * queue_back_off does the same for an unavailable service.
  * @typedef {{ kind: 'release', cause: 'snooze', delay: string }
  *   | { kind: 'release', cause: 'unavailable', backOff: BackOff }
  *   | { kind: 'release', cause: 'suspension', suspension: Suspension }
- *   | { kind: 'release', cause: 'conflict', delayMs: number }
- *   | { kind: 'release', cause: 'server conflict' }
+ *   | { kind: 'release', cause: 'conflict' }
  *   | { kind: 'release', cause: 'cancelled' | 'blameless', delay?: string }
  *   | { kind: 'nack' | 'reject', cause: 'error' }} Answer
  */
 
-const CONFLICTS_MAX = 10;
 const NACKS_IN_A_ROW_MAX = 3;
 const EXTENSION_DELAY = '5 s'; // between two tries of a job that lacks an extension
-const PAUSED_DELAY = '5 s'; // and of one that pushes to a paused queue
 
 /**
  * After a StepFailed, each retry of the job would meet the same stored failure.
@@ -46,11 +40,10 @@ function isFinal(error) {
 
 /**
  * @param {Failure} failure
- * @param {number} chance From 0 up to 1.
  * @returns {Answer}
  */
-function answerFor(failure, chance) {
-  const { error, isCancelled, isBlameless, timesPutOff, serverConflicts, skipsWaits } = failure;
+function answerFor(failure) {
+  const { error, isCancelled, isBlameless, serverConflicts, skipsWaits } = failure;
   if (error instanceof Unavailable) {
     // With 0, the server makes its shortest pause.
     const backOff = { seconds: skipsWaits ? 0 : error.seconds, onlyPartition: error.onlyPartition };
@@ -66,16 +59,8 @@ function answerFor(failure, chance) {
   if (lacksExtension(error) && !(error instanceof Reject)) {
     return { kind: 'release', cause: 'blameless', delay: EXTENSION_DELAY };
   }
-  if (isPausedPush(error) && !isFinal(error)) {
-    return { kind: 'release', cause: 'blameless', delay: PAUSED_DELAY };
-  }
-
-  // A job that meets a conflict every time must die in the end, like any other that keeps failing.
-  if (!serverConflicts && isConflict(error) && timesPutOff < CONFLICTS_MAX) {
-    return { kind: 'release', cause: 'conflict', delayMs: conflictDelayMs(timesPutOff, chance) };
-  }
   if (serverConflicts && !isFinal(error) && isServerConflict(error)) {
-    return { kind: 'release', cause: 'server conflict' };
+    return { kind: 'release', cause: 'conflict' };
   }
   return { kind: isFinal(error) ? 'reject' : 'nack', cause: 'error' };
 }

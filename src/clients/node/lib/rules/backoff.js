@@ -8,16 +8,6 @@
 const REMEMBERED = 10000; // attempts of messages
 
 /**
- * For a job that has lost against another transaction. The delay doubles from 10 ms up to 1 s.
- * Up to half is taken off, so that the two do not meet again.
- * @param {number} timesPutOff
- * @param {number} chance
- */
-function conflictDelayMs(timesPutOff, chance) {
-  return Math.min(10 * 2 ** timesPutOff, 1000) * (1 - chance / 2);
-}
-
-/**
  * For the parts of a batch that fail during an outage of something else. They wait as long as a
  * first retry would, and twice as long each time, up to 32 times as long.
  * @param {number} retryDelayMs
@@ -87,4 +77,4 @@ class PutOffs {
   }
 }
 
-module.exports = { PutOffs, conflictDelayMs, outageDelayMs, retryPauseMs, answerPauseMs };
+module.exports = { PutOffs, outageDelayMs, retryPauseMs, answerPauseMs };

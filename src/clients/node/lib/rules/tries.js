@@ -3,8 +3,7 @@
 
 const { milliseconds, toInterval } = require('../time/durations');
 const { Reject, SQLSTATE, Snooze, Suspension } = require('./errors');
-const { isConflict, isPausedPush, isServerConflict } = require('./errors');
-const { lacksExtension, sqlstate } = require('./errors');
+const { isConflict, isServerConflict, lacksExtension, sqlstate } = require('./errors');
 
 /**
  * @typedef {object} RetryRules
@@ -62,9 +61,10 @@ function toRetryRules(options, stepRetries) {
 /**
  * Is this error of a step's function a failed try? The others are about the job or the runner.
  * @param {unknown} error
+ * @param {boolean} serverConflicts
  */
-function isFailedTry(error, serverConflicts = false) {
-  if (isPausedPush(error) || (serverConflicts && isServerConflict(error))) return false;
+function isFailedTry(error, serverConflicts) {
+  if (serverConflicts && isServerConflict(error)) return false;
   const isAnswer = [Reject, Snooze, Suspension].some((Class) => error instanceof Class);
   const isLeaseLost = sqlstate(error) === SQLSTATE.leaseLost;
   return !(isAnswer || isLeaseLost || isConflict(error) || lacksExtension(error));
@@ -74,8 +74,9 @@ function isFailedTry(error, serverConflicts = false) {
  * Has a deferred constraint (23) or trigger refused the COMMIT of a step? Then it is certain
  * that the step has not committed. After the loss of a connection, say, it is not.
  * @param {unknown} error
+ * @param {boolean} serverConflicts
  */
-function isRefusedCommit(error, serverConflicts = false) {
+function isRefusedCommit(error, serverConflicts) {
   if (sqlstate(error).startsWith('23')) return true;
   // A trigger may raise any SQLSTATE, so its error is known by the context of a function.
   const { severity, where } = Object(error);

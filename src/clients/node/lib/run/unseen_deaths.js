@@ -36,7 +36,6 @@ const LETTERS = `
         WHERE queue = $1 AND state = 'dead' AND place >= $2 AND place < $3
         ORDER BY place LIMIT 100) AS letters`;
 const CLOSED_REASON = 'its last attempt got no answer, and this role may not read the reason';
-const ROUTER_LACKS_DEATHS = 'allDeaths does not work through a router';
 
 /**
  * Has an answer ended its job? If the server cannot tell, returns isLikely.
@@ -58,7 +57,6 @@ async function hasDiedOf(statements, { servers, settings }, message, reason, isL
 class ExpiredJobs {
   #services;
   #deaths;
-  #onRefusal;
   #dueAt = 0;
   /**
    * The report that is under way. Another one would find its claim on the server, and take all
@@ -70,12 +68,10 @@ class ExpiredJobs {
   /**
    * @param {Services} services
    * @param {import('./deaths').Deaths} deaths
-   * @param {(error: Error) => void} onRefusal Is called if allDeaths cannot work on this server.
    */
-  constructor(services, deaths, onRefusal) {
+  constructor(services, deaths) {
     this.#services = services;
     this.#deaths = deaths;
-    this.#onRefusal = onRefusal;
   }
 
   /**
@@ -119,7 +115,6 @@ class ExpiredJobs {
       if (!servers.hasGreeted) await statements.query('', []); // That connects.
       if (servers.extension.isRouter) {
         this.#dueAt = monotonicMs() + SEARCH_MS;
-        if (settings.allDeaths) this.#onRefusal(new Error(ROUTER_LACKS_DEATHS));
         return;
       }
       while (!stopping.aborted && monotonicMs() < deadline) {
@@ -145,7 +140,7 @@ class ExpiredJobs {
    */
   async #reportClaim(statements) {
     const { log, settings } = this.#services;
-    const { allDeaths = false, group, queues } = settings;
+    const { allDeaths, group, queues } = settings;
     const [claim] = await statements.query(CLAIM, [queues.map(({ name }) => name), group]);
     if (!claim) return false;
     const { queue, first_place: first, end_place: end, dropped } = claim;

@@ -9,9 +9,15 @@ const { Blameless, Reject, Snooze, TimeoutError } = require('../../lib/rules/err
 
 const withCode = (code) => Object.assign(new Error('failed'), { code });
 
-function answer(error, facts = {}, chance = 0) {
-  const failure = { error, isCancelled: false, isBlameless: false, timesPutOff: 0, ...facts };
-  return Object.values(answerFor(failure, chance)).join(' ');
+function answer(error, facts = {}) {
+  const failure = {
+    error,
+    isCancelled: false,
+    isBlameless: false,
+    serverConflicts: true,
+    ...facts,
+  };
+  return Object.values(answerFor(failure)).join(' ');
 }
 
 test('an ordinary failure costs an attempt', () => {
@@ -29,8 +35,8 @@ test('a job that is not to blame is released', () => {
 
 test('a push to a paused queue costs no attempt', () => {
   const paused = Object.assign(new Error('queue "mail" is paused'), { code: '55000' });
-  assert.equal(answer(paused), 'release blameless 5 s');
-  assert.equal(answer(new Error('query failed', { cause: paused })), 'release blameless 5 s');
+  assert.equal(answer(paused), 'release conflict');
+  assert.equal(answer(new Error('query failed', { cause: paused })), 'release conflict');
   assert.equal(answer(withCode('55000')), 'nack error');
 });
 
@@ -39,12 +45,12 @@ test('a snooze keeps its delay, whatever else has happened', () => {
   assert.equal(answer(new Snooze('1 h'), facts), 'release snooze 1 h');
 });
 
-test('a conflict is released ten times, also from below an ORM', () => {
+test('a conflict is left to the server, also from below an ORM', () => {
   const wrapped = new Error('query failed', { cause: withCode('40P01') });
-  assert.equal(answer(withCode('40001')), 'release conflict 10');
-  assert.equal(answer(wrapped, { timesPutOff: 3 }, 0.5), 'release conflict 60');
-  assert.equal(answer(wrapped, { timesPutOff: 9 }), 'release conflict 1000');
-  assert.equal(answer(wrapped, { timesPutOff: 10 }), 'nack error');
+  for (const error of [wrapped, ...['40001', '55P03', '53400'].map(withCode)]) {
+    assert.equal(answer(error), 'release conflict');
+    assert.equal(answer(error, { serverConflicts: false }), 'nack error');
+  }
 });
 
 test('a batch is halved until three messages in a row have failed', () => {

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import math
 import threading
 from typing import Callable
 from uuid import UUID
@@ -29,6 +28,8 @@ RESULT_MAX = 1048576  # bytes, as in job_ack
 SHARED_MAX = 16384
 
 SEARCH_EVERY = 60  # seconds, for an extension that is not installed
+CHECK_EVERY = 1  # seconds, for one that is
+PAUSE = 0.1  # seconds between two rounds
 
 
 def _uuid_as_text(value: object) -> str:
@@ -85,7 +86,7 @@ def encode_results(handler: Handler, returned: object, count: int) -> list[str |
 
 
 class Recorder:
-    """Slots note outcomes and progress here. Its own thread sends progress and calls the upkeep."""
+    """Slots note outcomes and progress here. Its thread sends progress and watches the upkeep."""
 
     def __init__(self, state: RunState) -> None:
         self._state = state
@@ -96,12 +97,8 @@ class Recorder:
         self._unsent_progress: dict[tuple[str, str], str] = {}
 
         # The upkeep is the procedure job_upkeep(), which pushes the follow-ups of finished flows.
-        # Its last start and duration, and the last end of a flow's job, decide when it is due.
         self._upkeep_lock = threading.Lock()
-        self._upkeep_at = -math.inf
-        self._upkeep_took = 0.0
-        self._member_ended_at = -math.inf
-        self._extension_sought_at = monotonic()
+        self._checked_at = monotonic()
         self._last_warning = ""
 
     # For the slots
@@ -119,9 +116,7 @@ class Recorder:
         check_extension(self._servers.features)
         characters = 0
         for row, result in zip(call.rows, encode_results(handler, returned, len(call.rows))):
-            if row[ID] in call.lease.members:
-                self._member_ended_at = monotonic()  # This brings the next upkeep forward.
-            elif handler.outcomes is None:
+            if handler.outcomes is None and row[ID] not in call.lease.members:
                 continue  # Neither a flow nor the handler needs this job's outcome.
             call.lease.outcomes[row[ID]] = Outcome(
                 result, row[ATTEMPT], row[PARTITION], call.started_at, group, handler.outcomes
@@ -138,13 +133,13 @@ class Recorder:
     # The thread
 
     def run(self, chore: Callable[[], None]) -> None:
-        """Send progress and call the upkeep, until the run is over.
+        """Send progress and watch the upkeep, until the run is over.
 
         Each round also calls `chore`, which so needs no further connection.
         """
         over = self._state.over
         statements = OwnStatements(self._servers)
-        while not over.wait(self._pause()):
+        while not over.wait(PAUSE):
             chore()
             try:
                 self._round(statements)
@@ -158,23 +153,21 @@ class Recorder:
                 # Do not repeat a failing statement at the usual pace of ten rounds a second.
                 over.wait(1)
 
-    def _pause(self) -> float:
-        """Look more often just after a member has ended, as its flow's follow-up may be due."""
-        return 0.01 if monotonic() - self._member_ended_at < 0.1 else 0.1
-
     def _round(self, statements: OwnStatements) -> None:
-        """Send the progress that handlers have reported, and call the upkeep if it is due."""
-        # jobs_prefix is None if the extension qlog_jobs was missing. It may have been installed
-        # since, so look again: at once if there is progress to store, and else rarely.
-        is_search_due = (
-            self._unsent_progress or monotonic() - self._extension_sought_at > SEARCH_EVERY
-        )
-        if self._servers.features.jobs_prefix is None and is_search_due:
-            self._extension_sought_at = monotonic()
+        """Send the progress that handlers have reported, and check on qlog_jobs if that is due."""
+        # A missing qlog_jobs is sought at once if there is progress to store, and else rarely.
+        if self._servers.features.jobs_prefix is not None:
+            is_check_due = monotonic() - self._checked_at > CHECK_EVERY
+        else:
+            is_check_due = (
+                bool(self._unsent_progress) or monotonic() - self._checked_at > SEARCH_EVERY
+            )
+        if is_check_due:
+            self._checked_at = monotonic()
             find_jobs(self._servers)
         if self._unsent_progress:
             self._send_reports(statements)
-        if self._is_upkeep_due():
+        if is_check_due and self._is_upkeep_stopped(statements):
             self.upkeep(statements)
 
     def _warn_once(self, text: str) -> None:
@@ -182,21 +175,12 @@ class Recorder:
             warn("%s", text)
         self._last_warning = text
 
-    def _is_upkeep_due(self) -> bool:
-        """Upkeep is due each second, and sooner after a member (a job of a flow) has ended."""
-        since_upkeep = monotonic() - self._upkeep_at
-        if since_upkeep <= min(10 * self._upkeep_took, 1):
-            # Pause ten times as long as the last upkeep took, to limit its load. A pause of more
-            # than a second would hold up the follow-ups.
+    def _is_upkeep_stopped(self, statements: OwnStatements) -> bool:
+        """The server does the upkeep itself, unless it has no process for that, or fails at it."""
+        features = self._servers.features
+        if features.jobs_prefix is None or features.is_router:
             return False
-        if since_upkeep > 1:
-            return True
-
-        # If no member has ended for 10 ms, the latest may have completed its flow, whose follow-up
-        # is then due. But that member's ack may not have committed yet. So the upkeep is repeated
-        # whenever the time since the member's end has doubled.
-        since_member = monotonic() - self._member_ended_at
-        return since_member > 0.01 and since_upkeep > since_member / 2
+        return bool(statements.value(f"SELECT to_json({features.prefix}qlog_upkeep_is_stopped())"))
 
     def upkeep(self, statements: OwnStatements) -> None:
         """Call job_upkeep(), which pushes the follow-ups of finished flows, if qlog_jobs exists.
@@ -208,13 +192,11 @@ class Recorder:
             prefix = self._servers.features.jobs_prefix
             if prefix is None:
                 return
-            self._upkeep_at = monotonic()
             try:
                 statements.text(f"CALL {prefix}job_upkeep()")
             except psycopg.errors.UndefinedFunction:
                 # qlog_jobs was dropped or has moved to another schema, so update jobs_prefix.
                 find_jobs(self._servers)
-            self._upkeep_took = monotonic() - self._upkeep_at
 
     def _send_reports(self, statements: OwnStatements) -> None:
         """Store the progress that handlers have reported, in one statement."""

@@ -6,7 +6,6 @@ from collections import OrderedDict
 
 from .lease import ATTEMPT, ID, Row
 
-CONFLICTS_MAX = 10  # in one attempt
 DOUBLINGS_MAX = 5
 REMEMBERED = 10000  # attempts of messages
 
@@ -19,13 +18,6 @@ def _spread(seconds: float, chance: float) -> float:
 def retry_pause(failures: int, chance: float) -> float:
     """Return the seconds before the runner tries the server again: from 0.2 up to 3.2."""
     return _spread(0.1 * 2 ** min(failures, DOUBLINGS_MAX), chance)
-
-
-def conflict_delay(conflicts: int, chance: float) -> str | None:
-    """Return the delay of the release after a job's nth conflict, or None if it is one too many."""
-    if conflicts > CONFLICTS_MAX:
-        return None
-    return f"{_spread(min(0.005 * 2**conflicts, 1), chance):.3f} s"
 
 
 def retry_of_batch(put_offs: int) -> int:
@@ -43,8 +35,8 @@ class PutOffs:
     def count(self, rows: list[Row]) -> int:
         """Note that these messages are put off once more, and return the highest of their counts.
 
-        To put off is to release with a delay, after a conflict or a failed batch. The count starts
-        anew with each attempt of a message.
+        To put off is to release with a delay, after a failed batch. The count starts anew with each
+        attempt of a message.
         """
         highest = 0
         for row in rows:

@@ -44,11 +44,10 @@ class Policy(NamedTuple):
             orders_default=bool(options.get("ordered")),
             # A named partition runs in order, unless the queue has partition_concurrency.
             orders_named=not options.get("partition_concurrency"),
-            # A server of 1.11 does not show its default, which is 3.
-            retry_limit=options.get("retry_limit", 3),
+            retry_limit=options.get("retry_limit", 0),
             numbered=bool(options.get("numbered")),
-            # A plain Policy() stands for options that could not be read.
-            is_known=True,
+            # A plain Policy() stands for options that could not be read. No limit is assumed.
+            is_known="retry_limit" in options,
             queue_gap=_gap(options, "rate"),
             partition_gap=_gap(options, "partition_rate"),
         )

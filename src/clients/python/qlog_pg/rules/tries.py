@@ -13,7 +13,6 @@ from .errors import (
     class_and_text,
     is_conflict,
     is_from_function,
-    is_paused_push,
     is_server_conflict,
     lacks_extension,
     sqlstate,
@@ -97,16 +96,16 @@ def retries_for(step: str, options: StepOptions, of_handler: int | None) -> Retr
     return None
 
 
-def counts_as_try(error: BaseException, server_conflicts: bool = False) -> bool:
+def counts_as_try(error: BaseException, server_conflicts: bool) -> bool:
     """Has a step failed with this error? The others are decisions, or no fault of the step."""
     if not isinstance(error, Exception) or isinstance(error, (Reject, Snooze, Blameless)):
         return False
-    if is_paused_push(error) or (server_conflicts and is_server_conflict(error)):
+    if server_conflicts and is_server_conflict(error):
         return False
     return not (is_conflict(error) or sqlstate(error) == LEASE_LOST or lacks_extension(error))
 
 
-def refuses_rows(error: BaseException, server_conflicts: bool = False) -> bool:
+def refuses_rows(error: BaseException, server_conflicts: bool) -> bool:
     """A step's commit has failed. Is it certain that nothing has committed, due to its own rows?"""
     if sqlstate(error).startswith(_VIOLATED_CONSTRAINT):
         return True

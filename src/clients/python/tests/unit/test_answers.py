@@ -21,15 +21,24 @@ def with_state(state, message="it failed"):
         (Reject(), {}, Answer("reject", "Reject()")),
         (Blameless("gone"), {}, RELEASE),
         (Reject("bad"), {"is_excused": True}, RELEASE),
-        (with_state("40001"), {"conflict_delay": "1 s"}, Answer("release", "1 s")),
     ],
 )
 def test_answer_for(error, facts, answer):
     assert answer_for(error, **facts) == answer
 
 
-def test_a_push_to_a_paused_queue_costs_no_attempt():
-    assert answer_for(with_state("55000", 'queue "mail" is paused')) == Answer("release", "5 s")
+@pytest.mark.parametrize("state", ["40001", "40P01", "55P03", "53400", "55000"])
+def test_a_conflict_is_left_to_the_server(state):
+    error = with_state(state, 'queue "mail" is paused')
+    assert answer_for(error) == Answer("conflict", full_reason(error), sqlstate=state)
+    assert answer_for(error, server_conflicts=False) == Answer("nack", full_reason(error))
+
+
+def test_a_push_to_a_paused_queue_is_known_by_its_state_and_its_words():
+    wrapper = RuntimeError("could not send")
+    wrapper.__cause__ = with_state("55000", 'queue "mail" is paused')
+    answer = answer_for(wrapper)
+    assert (answer.sqlstate, 'queue "mail" is paused' in answer.detail) == ("55000", True)
     assert answer_for(with_state("55000")).kind == "nack"
     assert answer_for(ValueError('queue "mail" is paused')).kind == "nack"
 
@@ -64,12 +73,6 @@ def test_a_reason_has_causes_and_frames_and_fits_the_server():
         assert brief_reason(error) == "ü" * 512
     assert (headline, cause) == ("ValueError: " + "ü" * 194, "caused by KeyError: 'key'")
     assert frame.startswith("  at test_a_reason_has_causes") and "unit/test_answers.py" in frame
-
-
-def test_the_delay_after_a_conflict_doubles_until_it_costs_an_attempt():
-    delays = [backoff.conflict_delay(count, chance=0) for count in (1, 2, 7, 8, 10, 11)]
-    assert delays == ["0.010 s", "0.020 s", "0.640 s", "1.000 s", "1.000 s", None]
-    assert backoff.conflict_delay(10, chance=1) == "0.500 s"
 
 
 def test_pauses_and_retries_of_a_batch_have_a_limit():

@@ -9,7 +9,7 @@ from qlog_pg.rules.lease import Lease, Policy, ids_of
 
 NACK = Answer("nack", "it failed")
 REJECT = Answer("reject", "it is bad")
-PLAIN = Policy.of_options({})
+PLAIN = Policy.of_options({"retry_limit": 3})
 LATE = 2 * PATIENCE
 
 
@@ -67,7 +67,7 @@ def test_a_partition_has_one_call_at_a_time(bench):
     [({}, 3), ({"ordered": True}, 2), ({"partition_concurrency": 2}, 4)],
 )
 def test_the_options_of_the_queue_decide_what_is_ordered(bench, options, lanes):
-    bench.pop("a1 a2 -1 -2", policy=Policy.of_options(options))
+    bench.pop("a1 a2 -1 -2", policy=Policy.of_options({"retry_limit": 3, **options}))
     assert len(bench.backlog.ready) == lanes
 
 

@@ -21,7 +21,8 @@ def backlog(monkeypatch):
 
 def pop(backlog, partitions):
     rows = [[f"m{n}", partition, 1, None, None, None] for n, partition in enumerate(partitions)]
-    lease = Lease(1, "q", Policy.of_options({}), rows, now=monotonic(), seconds=60, size=100)
+    policy = Policy.of_options({"retry_limit": 3})
+    lease = Lease(1, "q", policy, rows, now=monotonic(), seconds=60, size=100)
     backlog.add({lease: rows})
 
 

@@ -92,7 +92,7 @@ def test_nothing_of_the_queue_starts():
 
 
 def test_only_the_key_is_held_back():
-    bench, policy = Bench(), Policy.of_options({"partition_concurrency": 9})
+    bench, policy = Bench(), Policy.of_options({"partition_concurrency": 9, "retry_limit": 3})
     bench.pop("a1 b1 a2 -1 -2", policy=policy)
     bench.pop("a3 b2", policy=policy)
     calls = bench.work_off(refusing("a1", "-1", only_partition=True))

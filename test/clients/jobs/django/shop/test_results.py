@@ -4,7 +4,6 @@ import json
 import socket
 import threading
 import uuid
-from unittest import mock
 
 import psycopg
 from django.core import mail
@@ -132,10 +131,9 @@ class Results(WorkerTestCase):
         self.assertEqual(result.status, "RUNNING")
         self.assertLess(result.enqueued_at, result.started_at)
 
-    def test_failed_follows_a_conflict_too_many_and_a_bad_snooze(self):
+    def test_failed_follows_a_conflict_that_counts_and_a_bad_snooze(self):
         results = conflict.enqueue(), snooze_badly.enqueue()
-        with mock.patch("qlog_pg.call.failures.conflict_delay", lambda count, _: "1 ms" if count < 3 else None):
-            drain(*results, retry_limit=0)
+        drain(*results, retry_limit=0, server_conflicts=False)
         self.assertEqual([(each.status, endings(each)) for each in results], [("FAILED", ["FAILED"])] * 2)
         self.assertEqual(len(mail.outbox), 2)
 
