@@ -64,7 +64,7 @@ TABLE m;
 
 -- What is refused changes nothing.
 SELECT outcome(s) FROM unnest(ARRAY[$$UPDATE qlog_messages SET payload = '[]' WHERE queue = 'change'$$,
-	$$UPDATE qlog_messages SET visible_at = NULL WHERE queue = 'change'$$, $$UPDATE qlog_messages SET visible_at = 'infinity' WHERE queue = 'change'$$]) s;
+	$$UPDATE qlog_messages SET visible_at = NULL WHERE queue = 'change'$$]) s;
 BEGIN READ ONLY;
 DELETE FROM qlog_messages WHERE queue = 'change';
 ROLLBACK;

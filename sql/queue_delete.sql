@@ -313,7 +313,6 @@ SELECT pg_temp.drain('del');
 SELECT count(*) FROM queue_delete('del', '{}');
 SELECT queue_delete('del', '{NULL}');
 SELECT queue_delete('del none', '{}');
-SELECT queue_reschedule('del', '{}', 'infinity');
 CREATE ROLE regress_deleter;
 GRANT SELECT ON ids TO regress_deleter;
 SELECT pg_temp.push('del', n) FROM unnest('{letter,plain}'::text[]) n;

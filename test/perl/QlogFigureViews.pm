@@ -213,6 +213,14 @@ $ROWS{qlog_stat_consumer_groups} = sub {
 	});
 };
 
+# Does the first job of a key sleep? The others then wait for no consumer.
+sub is_put_off
+{
+	my ($group, $partition) = @_;
+
+	return $partition ne '' && (items_in($group, $partition))[0]{state} eq 'postponed';
+}
+
 $ROWS{qlog_stat_backlog} = sub {
 	my ($model, $reading) = @_;
 
@@ -221,7 +229,7 @@ $ROWS{qlog_stat_backlog} = sub {
 
 		# A standby has had a start of its own, and has not forgotten at those of its primary.
 		my @since = map { $reading->{standby} && $_->{tracked} ? [ $_->{since}[0], $reading->{now}[1] ] : $_->{since} }
-		  in_state('ready', own_items($group));
+		  grep { !is_put_off($group, $_->{message}{partition}) } in_state('ready', own_items($group));
 
 		return { behind => age(earliest(@since), $reading->{now}) // [ 0, 0 ] };
 	});

@@ -44,6 +44,7 @@ typedef struct CursorCounts
 	uint32_t	waiting;
 	uint32_t	retry;
 	uint32_t	dormant;
+	uint32_t	holding;
 } CursorCounts;
 
 static CursorCounts
@@ -61,6 +62,9 @@ count_flights(Found *found, const QcCursor *cursor)
 		above = flight->position + 1;
 		counts.flights++;
 		counts.dormant += flight->dormant;
+		counts.holding += flight->holds_key;
+		if (flight->state != QC_FLIGHT_WAITING || flight->due == QC_NEVER)
+			expect(found, "the hold of a slot", flight->holds_key, flight->state == QC_FLIGHT_WAITING);
 		counts.leased += flight->state == QC_FLIGHT_LEASED;
 		counts.waiting += flight->state == QC_FLIGHT_WAITING || flight->state == QC_FLIGHT_EXHAUSTED;
 		counts.retry += flight->state == QC_FLIGHT_RETRY;
@@ -93,7 +97,7 @@ check_concurrency(Found *found, const QcCursor *cursor, CursorCounts counts)
 	const QcPartition *partition = QC_AT(found->st, QcPartition, cursor->partition);
 	const QcQueue *queue = QC_AT(found->st, QcQueue, partition->queue);
 	int64_t		places = queue->options.value[QC_OPT_PARTITION_CONCURRENCY];
-	bool		has_place = counts.leased < places && counts.leased < found->st->max_leased && !cursor->throttled;
+	bool		has_place = counts.leased < places && counts.leased < found->st->max_leased && !cursor->throttled && counts.holding == 0;
 
 	if (places > 0 && partition->name_len > 0 && partition->purges == queue->purges && queue->recheck == 0)
 		expect(found, "the readiness of a concurrent partition", cursor->is_ready,
@@ -111,6 +115,7 @@ check_cursor(Found *found, QcCursor *cursor)
 	expect(found, "slots of a cursor", cursor->nflights, counts.flights);
 	expect(found, "leased slots of a cursor", cursor->nleased, counts.leased);
 	expect(found, "waiting slots of a cursor", cursor->nwaiting, counts.waiting);
+	expect(found, "holding slots of a cursor", cursor->nholding, counts.holding);
 	for (QcRef ref = group->ready.head; ref != 0; ref = QC_AT(st, QcCursor, ref)->ready.next)
 		listed += QC_AT(st, QcCursor, ref) == cursor;
 

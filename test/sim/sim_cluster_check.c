@@ -158,7 +158,7 @@ check_finished(Node *node, const Expected *expected, QcQueue *queue, QcPartition
 	QcCursor   *cursor = qc_cursor_of(st, partition, qc_group_by_id(st, queue, QC_DEFAULT_GROUP));
 	const QcFlight *flight = cursor == NULL ? NULL : qc_cursor_flight(st, cursor, position);
 	bool		finished = check_is_finished(st, queue, partition, position);
-	bool		waits = flight != NULL && flight->state == QC_FLIGHT_WAITING && flight->due == INT64_MAX;
+	bool		waits = flight != NULL && flight->state == QC_FLIGHT_WAITING && flight->due >= QC_NEVER - 1;
 	bool		acked = false;
 	bool		deferred = false;
 

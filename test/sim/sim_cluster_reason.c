@@ -63,10 +63,13 @@ reason_nack(Node *node, ClusterTxn *txn, const QcLease *lease)
 	txn->nacked = item.count;
 	txn->attempt = first->attempt;
 
-	/* A nack after a conflict has a reason too, but takes its attempt back. */
+	/* A nack after a conflict or a refusal has a reason too, but takes its attempt back. */
 	if (sim_chance(node->cluster->w, 30))
 	{
-		nack.spared = QC_NACK_WAITS;
+		bool		is_refusal = (txn - node->cluster->txns) % 2 == 0;
+
+		nack.spared = is_refusal ? QC_NACK_REFUSED | QC_REFUSED_HOLDS : QC_NACK_WAITS;
+		nack.delay_us = is_refusal ? QC_TICK_US : 0;
 		txn->attempt--;
 	}
 
@@ -136,5 +139,5 @@ reason_is_right(Node *node, const bool *committed, uint64_t queue, const QcFligh
 	 * may give one back.
 	 */
 	return shown.key == 0 &&
-		(number == 0 || failures + (flight->due == INT64_MAX) > node->cluster->txns[number].attempt || flight->cause == QC_DEAD_LOST);
+		(number == 0 || failures + (flight->due >= QC_NEVER - 1) > node->cluster->txns[number].attempt || flight->cause == QC_DEAD_LOST);
 }

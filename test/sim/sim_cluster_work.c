@@ -491,7 +491,9 @@ work_delete(Node *node)
 	else
 	{
 		txn->defers = queue->id;
-		finish.due = INT64_MAX;
+
+		/* One is a pause, and the other the last time that 1.11 could log. */
+		finish.due = item.first % 2 == 0 ? QC_STORED_NEVER : INT64_MAX;
 	}
 	txn->locker = locker;
 	locker->committing = true;

@@ -1,13 +1,14 @@
-# queue_back_off beside a handler, a standby and a crash, and the hints of its findings.
+# queue_back_off beside a handler, a standby, a crash, a dump and a failover, and the hints of its findings.
 
 use strict;
 use warnings;
 
+use QlogExactDump;
 use QlogLine ();
 use QlogNode;
 use Test::More;
 
-my $node = QlogNode->started('main', init => { allows_streaming => 1 }, conf => [q{qlog.max_pop_wait = '3 min'}]);
+my $node = QlogNode->started('main', init => { allows_streaming => 1 }, conf => [ q{qlog.max_pop_wait = '3 min'}, q{qlog.checkpoint_timeout = '1 h'} ]);
 my $standby = QlogLine::standby('standby', $node);
 my $refuse = q{select queue_back_off(min(lease_id), null, '1 h', 'HTTP 503') from queue_pop('calls', 20)};
 my $findings = q{select string_agg(severity || ' ' || finding, ', ' order by finding)
@@ -79,6 +80,62 @@ subtest 'a crash' => sub {
 			where state = 'retrying' and visible_at > now() + '30 min'}),
 		'40|0|HTTP 503', 'but not the wait of the refused messages');
 };
-$_->stop foreach $standby, $node;
+
+# Each queue has the keys a, b and c with three jobs each. The first job of a is refused, and the second of b is paused.
+my @keyed = qw(concurrent ordered);
+my $blocked = q{select queue, partition, reason, messages from qlog_blocked_partitions where queue <> 'calls' order by 1, 2};
+my $held = join "\n", map { ("$_|a|back_off|3", "$_|b|pause|3") } @keyed;
+
+sub served
+{
+	my ($server, $database) = @_;
+
+	return join ' ', map {
+		$server->safe_psql($database, "select string_agg(partition || payload, ',' order by partition, position)
+			from queue_pop('$_', 9, max_partitions => 9, auto_ack => true)")
+	} @keyed;
+}
+
+# The keys must wait, and go on in order when their jobs are made due.
+sub holds_ok
+{
+	my ($server, $database, $what) = @_;
+
+	is($server->safe_psql($database, $blocked), $held, "$what: the keys are held");
+	is(served($server, $database), 'c1,c2,c3 c1,c2,c3', "$what: the other key goes on");
+	$server->safe_psql($database, q{update qlog_messages set visible_at = now() where queue <> 'calls' and state = 'retrying'});
+	is(served($server, $database), 'a1,a2,a3 a1,a2,a3', "$what: the end of the back-offs spares the pause");
+	$server->safe_psql($database, q{update qlog_messages set visible_at = now() where queue <> 'calls' and partition = 'b'});
+	is(served($server, $database), 'b1,b2,b3 b1,b2,b3', "$what: the paused key goes on in order");
+	return;
+}
+
+subtest 'held keys' => sub {
+	$node->sql(q{select queue_create('ordered'), queue_create('concurrent', '{"partition_concurrency": 5}')});
+	$node->sql(qq{
+		select queue_push('$_', to_json(n), key) from generate_series(1, 3) n, unnest('{a,b,c}'::text[]) key order by n;
+		select queue_back_off(lease_id, retry_after => '1 h') from queue_pop('$_', partition => 'a');
+		update qlog_messages set visible_at = 'infinity' where queue = '$_' and partition = 'b' and payload::text = '2'})
+	  foreach @keyed;
+	is($node->sql($blocked), $held, 'a refusal and a pause hold their keys');
+	$node->kill9_everything;
+	$node->start;
+	is($node->sql($blocked), $held, 'also after a crash');
+	$node->restart;
+	is($node->sql($blocked), $held, 'and after a restart');
+
+	my $dump = run_tool($node, qw(pg_dump postgres));
+	is($dump->{status}, 0, 'a dump succeeds') or diag $dump->{errors};
+	$node->sql('create database restored');
+	my $restore = run_tool($node, qw(psql -Xq -1 -v ON_ERROR_STOP=1 -f - restored), \$dump->{output});
+	is($restore->{status}, 0, 'so does its restore') or diag $restore->{errors};
+	holds_ok($node, 'restored', 'restored');
+
+	QlogLine::same($standby, $node, 'the standby follows');
+	$node->stop;
+	$standby->promote;
+	holds_ok($standby, 'postgres', 'promoted');
+};
+$standby->stop;
 
 done_testing();

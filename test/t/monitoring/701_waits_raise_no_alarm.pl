@@ -71,8 +71,8 @@ $node->sql(q{select count(queue_push('q', '4', 'key ' || i)) from generate_serie
 	select queue_release(min(lease_id), delay => '14 days') from generate_series(1, 3) i, queue_pop('q', 500 + 0 * i, max_partitions => 500) group by i});
 is(findings('q') . blocked(), '|retry|1', '1,500 keys that sleep are neither a finding nor blocked');
 $node->sql(q{select queue_push('q', '5', 'key 1500')});
-is(findings('q'), 'behind', 'a message behind the last of them is a backlog');
-is(blocked(), "|retry|1\nkey 1500|delay|2", 'whose cause is named');
+is(findings('q'), '', 'a message behind the last of them waits for no consumer');
+is(blocked(), "|retry|1\nkey 1500|delay|2", 'but its key is shown as blocked');
 
 # A lease that is renewed on and on is a finding, unless its job commits steps. 200 such jobs hide no hung one.
 $node->sql(q{select queue_create('long', '{"lease": "1 h"}'); select count(queue_push('long', '1')) from generate_series(1, 201);
