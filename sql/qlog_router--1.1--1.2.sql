@@ -110,6 +110,36 @@ COMMENT ON FUNCTION queue_back_off(bigint, uuid[], interval, text, boolean) IS
 'Calls the function of qlog with this name on the right nodes.
 It commits there at once.';
 
+-- The pause of a partition. Its node checks the arguments, so a NULL may go to any.
+
+CREATE FUNCTION qlog_router.pause_partition(int[], text, text, text) RETURNS SETOF void LANGUAGE plproxy ROWS 10
+AS $$ CLUSTER 'qlog'; RUN ON pg_catalog.unnest($1); SELECT * FROM queue_pause($2, partition => $3, consumer_group => $4); $$;
+CREATE FUNCTION queue_pause(queue text, partition qlog_key, consumer_group text DEFAULT NULL)
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$ BEGIN
+	PERFORM qlog_router.check_execute('@extschema@.queue_pause(text, text)');
+	PERFORM qlog_router.pause_partition(qlog_router.nodes_of(queue, coalesce(partition::text, '')), queue, partition::text, consumer_group);
+END $$;
+COMMENT ON FUNCTION queue_pause(text, qlog_key, text) IS
+'Calls the function of qlog with this name on the right nodes.
+It commits there at once.';
+
+CREATE FUNCTION qlog_router.resume_partition(int[], text, text, text) RETURNS SETOF void LANGUAGE plproxy ROWS 10
+AS $$ CLUSTER 'qlog'; RUN ON pg_catalog.unnest($1); SELECT * FROM queue_resume($2, partition => $3, consumer_group => $4); $$;
+CREATE FUNCTION queue_resume(queue text, partition qlog_key, consumer_group text DEFAULT NULL)
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$ BEGIN
+	PERFORM qlog_router.check_execute('@extschema@.queue_resume(text, text)');
+	PERFORM qlog_router.resume_partition(qlog_router.nodes_of(queue, coalesce(partition::text, '')), queue, partition::text, consumer_group);
+END $$;
+COMMENT ON FUNCTION queue_resume(text, qlog_key, text) IS
+'Calls the function of qlog with this name on the right nodes.
+It commits there at once.';
+
+-- Before PostgreSQL 17 an interval cannot be 'infinity', but a node takes the greatest number of months for that.
+CREATE FUNCTION queue_release(lease_id bigint, message_ids uuid[], delay text) RETURNS bigint
+RETURN queue_release(lease_id, message_ids, (CASE WHEN pg_catalog.lower(delay) OPERATOR(pg_catalog.=) 'infinity' THEN '2147483647 months' ELSE delay END)::interval);
+COMMENT ON FUNCTION queue_release(bigint, uuid[], text) IS
+'Overload: converts its arguments and calls queue_release, which needs the privilege EXECUTE too.';
+
 -- A node decides what an omitted only_group or start_at means.
 
 CREATE OR REPLACE FUNCTION queue_redrive_1_1(queue text, consumer_group text DEFAULT NULL, batch int DEFAULT NULL, message_ids uuid[] DEFAULT NULL,

@@ -103,7 +103,7 @@ BEGIN
                  WHEN m.state <> 'uncommitted' THEN m.state
                  WHEN m.visible_at > clock_timestamp() THEN 'delayed'
                  ELSE 'ready' END,
-            m.attempt, m.last_error, m.visible_at, NULL
+            m.attempt, m.last_error, nullif(m.visible_at, 'infinity'), NULL
         FROM messages_of(queue_name, ids) AS m
         WHERE coalesce(m.consumer_group, group_name) = group_name
         -- A job that was brought back counts more than its earlier dead letter.
@@ -201,7 +201,7 @@ BEGIN
     finished_at := outcome.finished_at;
 END $$;
 COMMENT ON FUNCTION @extschema@.job_status(text, uuid, text) IS
-'Tells whether a job is delayed, ready, running, retrying, dead, done or unknown.
+'Tells whether a job is delayed, ready, running, retrying, paused, dead, done or unknown.
 For a long job, it also shows the steps and what the job waits for.
 It needs the privilege pop.';
 

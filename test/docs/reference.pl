@@ -114,7 +114,10 @@ sub signature
 	my %seen = %variant;
 	my @arguments = grep { !$seen{ name_of($_) }++ } map { arguments_of($_) } @forms;
 
-	s/\bqlog_(json|interval)\b/$1/ foreach @arguments;
+	my $plain = () = arguments_of($forms[0]);
+
+	s/\bqlog_(json|interval)\b/$1/, s/\bqlog_key\b/text/ foreach @arguments;
+	$_ .= ' DEFAULT NULL' foreach grep { !/ DEFAULT / } @arguments[ $plain .. $#arguments ];
 	$arguments[0] = "'queue'" if @arguments && $arguments[0] eq 'queue text';
 
 	my $required = join ', ', grep { !/ DEFAULT / } @arguments;

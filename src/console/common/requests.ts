@@ -16,7 +16,7 @@ export type OfKept = v.InferOutput<typeof OfKept>;
 export type Slice = v.InferOutput<typeof Slice>;
 
 const queue = v.string();
-const State = v.picklist(['ready', 'leased', 'retrying', 'delayed', 'dead']);
+const State = v.picklist(['ready', 'leased', 'retrying', 'delayed', 'paused', 'dead']);
 const id = v.pipe(v.string(), v.uuid('A message id is a UUID.'));
 const time = v.pipe(v.string(), v.isoTimestamp());
 const flag = v.optional(v.literal('1'));

@@ -18,11 +18,11 @@ function EndDialog({ queue, groups }: { queue: Queue; groups: string[] }): React
       verb={() => 'End the back-off'} unchanged={({ answer }) => answer === 'unchanged' && 'the queue is gone'}
       done={({ touched }) => `The back-off was ended, and ${plural(touched, 'job')} made due.${pauseNote(queue)}`}>
       <Text size="sm">
-        This ends the back-offs of all groups and keys of <Name name={queue.queue} />. If the service still refuses, the
-        next job begins another. A pause that someone has set on purpose stays.
+        This ends the back-offs of all groups of <Name name={queue.queue} />. If the service still refuses, the
+        next job begins another. A pause that someone has set on purpose stays, also that of a key.
       </Text>
       <Checkbox label="Also make all retries of the groups that back off due now" checked={hurries}
-        description="Otherwise a refused job keeps its own wait, and so do the jobs behind it in an ordered key."
+        description="Otherwise a refused job keeps its own wait, and its key waits with it."
         onChange={(event) => setHurries(event.target.checked)} />
     </ActionDialog>
   );

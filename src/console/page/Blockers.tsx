@@ -11,7 +11,7 @@ const REASONS: Record<string, string> = {
   lease: 'A consumer holds an earlier message of its key.',
   retry: 'An earlier message of its key waits for its next attempt.',
   delay: 'An earlier message of its key sleeps, waits for an event or was rescheduled.',
-  pause: 'Pops are paused.',
+  pause: 'Pops are paused, for the queue or for its key.',
   back_off: 'A job has found its service unavailable, so the group or the key backs off.',
   order: 'An earlier message of its key is being committed, or is becoming a dead letter.',
   limit: 'Too many messages are leased.',

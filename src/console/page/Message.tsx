@@ -40,7 +40,7 @@ function CopyLine({ queue, id, copy, message: { copies, payload } }: Of & { copy
   const steps = useRead('timelines', { queue: queue.queue, id });
   const sleeper = sleeperOf(copy, copies, steps.data ?? []);
   const { state, consumer_group: group, attempt, visible_at, last_error, died_at } = copy;
-  const due = { leased: 'the lease ends', retrying: 'next attempt', delayed: 'due', ready: undefined, dead: undefined }[state];
+  const due = { leased: 'the lease ends', retrying: 'next attempt', delayed: 'due', ready: undefined, paused: undefined, dead: undefined }[state];
   const corrects = (state === 'dead' || state === 'retrying') && mayChange(queue, state) && queue.may.push && payload !== null;
   const rejects = state === 'retrying' && queue.may.pop;
   const reasons = [

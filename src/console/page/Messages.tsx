@@ -22,6 +22,9 @@ const DUE: Partial<Record<State, string>> = { leased: 'Lease ends', retrying: 'N
 function States({ queue, filter }: { queue: Queue; filter: Filter }): ReactElement {
   const { data: counts } = useRead('counts', { queue: queue.queue, group: filter.group });
 
+  // Most queues never have a paused key.
+  const hasTab = (state: State): boolean => state !== 'paused' || state === filter.state || Boolean(counts?.paused.count);
+
   function figure(state: State): string {
     // A figure would not be the length of a list that a search has shortened.
     if (!counts || (filter.key ?? filter.id ?? filter.text) !== undefined) return '';
@@ -34,7 +37,7 @@ function States({ queue, filter }: { queue: Queue; filter: Filter }): ReactEleme
   }
   return (
     <nav className="states" aria-label="State">
-      {(Object.keys(STATES) as State[]).map((state) => (
+      {(Object.keys(STATES) as State[]).filter(hasTab).map((state) => (
         <Link key={state} href={to('messages', { ...filter, state, reason: undefined })} aria-current={state === filter.state ? 'page' : undefined}>
           <span><i style={{ background: `var(--mantine-color-${STATES[state].colour}-6)` }} />{STATES[state].title}</span> <b>{figure(state)}</b>
         </Link>

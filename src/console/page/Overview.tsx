@@ -86,6 +86,7 @@ function because(reason: string, queue: Queue, group: string): string {
 
 function Keys({ queue: details }: { queue: Queue }): ReactElement {
   const { queue, groups } = details;
+  const popsArePaused = details.paused === 'pop' || details.paused === 'both';
   const link = (key: string, state?: string): ReactElement => <Go href={to('messages', { queue, state, key })}><Name name={key} empty="no key" /></Go>;
   return (
     <Loaded read={useRead('keys', { queue })}>{({ busiest, blocked }) => (
@@ -102,7 +103,7 @@ function Keys({ queue: details }: { queue: Queue }): ReactElement {
         <Panel title="Blocked keys" note={`${partOf(blocked.length, blocked[0]?.total ?? 0, 'key')} whose messages wait, although a pop finds none`}>
           {blocked.length === 0 ? <Empty>No key is blocked.</Empty> : (
             <Grid rows={blocked} columns={[
-              { title: 'Key', cell: (row) => link(row.partition, { lease: 'leased', retry: 'retrying', delay: 'delayed' }[row.reason]) },
+              { title: 'Key', cell: (row) => link(row.partition, { lease: 'leased', retry: 'retrying', delay: 'delayed', pause: popsArePaused ? undefined : 'paused' }[row.reason]) },
               groups.length > 1 && { title: 'Group', cell: (row) => <Name name={row.consumer_group} /> },
               { title: 'Because', is: ['filling'], cell: (row) => because(row.reason, details, row.consumer_group) },
               { title: 'Waiting', is: ['number'], cell: (row) => <Count n={row.messages} /> },

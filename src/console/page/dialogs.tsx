@@ -13,10 +13,10 @@ import { to } from './routes';
 type Change = 'run' | 'redrive' | 'reschedule' | 'delete';
 
 const CHANGES: Record<Change, { title: string; verb: string; past: string; states: State[]; will: string }> = {
-  run: { title: 'Run now', verb: 'Run', past: 'made due', states: ['delayed', 'retrying'], will: 'will be due at once.' },
+  run: { title: 'Run now', verb: 'Run', past: 'made due', states: ['delayed', 'retrying', 'paused'], will: 'will be due at once.' },
   redrive: { title: 'Redrive', verb: 'Redrive', past: 'redriven', states: ['dead'], will: 'will go back to the group that failed, with fresh attempts.' },
   reschedule: { title: 'Reschedule', verb: 'Reschedule', past: 'rescheduled', states: ['ready', 'leased', 'retrying', 'delayed', 'dead'], will: 'will wait until then.' },
-  delete: { title: 'Delete', verb: 'Delete', past: 'deleted', states: ['ready', 'leased', 'retrying', 'delayed', 'dead'], will: 'will be deleted for good.' },
+  delete: { title: 'Delete', verb: 'Delete', past: 'deleted', states: ['ready', 'leased', 'retrying', 'delayed', 'paused', 'dead'], will: 'will be deleted for good.' },
 };
 
 /** To delete a leased message is to cancel its job. */

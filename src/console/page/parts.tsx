@@ -15,6 +15,7 @@ export const STATES: Record<State, { title: string; colour: string; meaning: str
   leased: { title: 'Leased', colour: 'violet', meaning: 'Consumers hold these now.' },
   retrying: { title: 'Retrying', colour: 'orange', meaning: 'These have failed, and wait for their next attempt.' },
   delayed: { title: 'Delayed', colour: 'cyan', meaning: 'These were pushed or rescheduled for later.' },
+  paused: { title: 'Paused', colour: 'yellow', meaning: 'Each of these holds the pause of its key. To resume the key, run it now.' },
   dead: { title: 'Dead', colour: 'red', meaning: 'These have failed for good, and stay until you act. The newest come first.' },
 };
 

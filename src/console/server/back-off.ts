@@ -33,8 +33,8 @@ export async function backOff(tx: Transaction, queue: string, isRefused: boolean
 }
 
 /**
- * Any change of a queue ends its back-offs. If pops were paused on purpose, a repeated pause is that change, and they
- * stay paused.
+ * Any change of a queue ends the back-offs of its groups. If pops were paused on purpose, a repeated pause is that
+ * change, and they stay paused. A key waits until its refused job is due. A paused job is no retry, so its key stays paused.
  */
 export function endBackOff({ qlog }: Transaction, { queue, groups }: Extract<Action, { kind: 'end-back-off' }>): Sql {
   const change = sql`CASE WHEN paused IN ('pop', 'both') THEN ${qlog}.queue_pause(queue, 'pop')

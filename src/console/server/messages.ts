@@ -99,7 +99,8 @@ export async function counts(tx: Transaction, queue: string, group?: string): Pr
   const of = (state: State): Sql => sql`(
     SELECT json_build_object('count', count(${state === 'delayed' ? sql`DISTINCT message_id` : sql`*`}), 'exact', count(*) < ${COUNTED_ROWS})
     FROM (SELECT message_id FROM ${tx.qlog}.qlog_messages WHERE ${matching({ filter: { queue, state, group } })} ORDER BY place LIMIT ${COUNTED_ROWS}) AS page)`;
-  return tx.row(sql`SELECT ${of('ready')} AS ready, ${of('leased')} AS leased, ${of('retrying')} AS retrying, ${of('delayed')} AS delayed, ${of('dead')} AS dead`);
+  return tx.row(sql`SELECT ${of('ready')} AS ready, ${of('leased')} AS leased, ${of('retrying')} AS retrying, ${of('delayed')} AS delayed,
+    ${of('paused')} AS paused, ${of('dead')} AS dead`);
 }
 
 export async function reasons(tx: Transaction, queue: string, group: string | undefined, exact: boolean): Promise<Reasons> {

@@ -7,8 +7,8 @@
  * change in between.
  *
  * A message may go if every live group has finished it. Beyond the limit of age or bytes, it may
- * go unread. It never goes while it is undecided, leased, locked or exhausted. Side queues are not
- * affected.
+ * go unread. It never goes while it is undecided, leased, locked, exhausted or paused. Side queues
+ * are not affected.
  *
  * A replay may find leases on removed messages, because their acks are decided later in the log.
  * The leases stay until then. This is safe because a settled entry cannot be lost while later

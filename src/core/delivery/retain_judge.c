@@ -103,14 +103,14 @@ judge_begin(Judge *j, const QcRetainBounds *bounds)
 		j->done_to = 0;
 }
 
-/* Does the flight protect its message? Below any_to, only a leased or exhausted flight does. */
+/* Does the flight protect its message? Below any_to, only a leased, exhausted or paused flight does. */
 static bool
 judge_flight_keeps(const Judge *j, const QcFlight *flight)
 {
 	if (QC_MUTATED(QC_MUTANT_RETAIN_HELD))
 		return false;
 	return flight->position >= j->any_to || flight->state == QC_FLIGHT_LEASED ||
-		flight->state == QC_FLIGHT_EXHAUSTED;
+		flight->state == QC_FLIGHT_EXHAUSTED || qc_flight_is_paused(flight);
 }
 
 static void

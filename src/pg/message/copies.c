@@ -62,7 +62,7 @@ qlog_holder_describe(QlogHolder *holder, uint64 group, const QcFlight *flight, i
 	}
 	else if (flight->state == QC_FLIGHT_WAITING && !qc_flight_parked(flight))
 	{
-		holder->state = qc_flight_retries(flight) ? QLOG_STATE_RETRYING : QLOG_STATE_DELAYED;
+		holder->state = qc_flight_is_paused(flight) ? QLOG_STATE_PAUSED : qc_flight_retries(flight) ? QLOG_STATE_RETRYING : QLOG_STATE_DELAYED;
 		holder->visible_at = flight->due;
 		time = (uint64) flight->due;
 	}

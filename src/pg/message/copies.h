@@ -28,6 +28,7 @@ typedef enum QlogState
 	QLOG_STATE_DELAYED,
 	QLOG_STATE_DEAD,
 	QLOG_STATE_UNCOMMITTED,
+	QLOG_STATE_PAUSED,			/* it is due never, and holds its key */
 	QLOG_STATES
 } QlogState;
 

@@ -76,7 +76,7 @@ twin_copy_is_spent(const QlogCopy *copy)
 	{
 		if ((copy->only != QLOG_ALL_GROUPS && copy->only != holder->group) || !qlog_copy_stays(copy, holder))
 			continue;
-		if (holder->lease != 0 || (holder->state == QLOG_STATE_DELAYED && !copy->expired))
+		if (holder->lease != 0 || ((holder->state == QLOG_STATE_DELAYED || holder->state == QLOG_STATE_PAUSED) && !copy->expired))
 			return false;
 		wanted = true;
 	}
@@ -245,7 +245,8 @@ qlog_twin_find_replaced(const QlogDedup *dedup, QlogCopy *copy)
 			continue;
 		for (uint32 i = 0; i < copy->n; i++)
 		{
-			if (copy->holders[i].lease != 0 && qlog_stage_newest_finish(dedup->queue, twin.cell.id) == NULL)
+			if ((copy->holders[i].lease != 0 || copy->holders[i].state == QLOG_STATE_PAUSED) &&
+				qlog_stage_newest_finish(dedup->queue, twin.cell.id) == NULL)
 				return false;
 		}
 		qlog_twin_check_replacer(dedup, twin.cell.id);
@@ -296,8 +297,12 @@ qlog_twin_delete_changed(void)
 		qlog_unlock_state();
 		if (twin.verdict == QC_DEDUP_VOID || qlog_stage_newest_finish(dedup.queue, twin.cell.id) == NULL)
 			continue;
-		qlog_twin_check_replacer(&dedup, twin.cell.id);
 		request = *qlog_stage_newest_finish(dedup.queue, twin.cell.id);
+
+		/* The pause of its key would end with it. */
+		if (request.due == QC_NEVER)
+			continue;
+		qlog_twin_check_replacer(&dedup, twin.cell.id);
 		request.group = QLOG_ALL_GROUPS;
 		request.due = QLOG_DELETE;
 		request.whole = true;

@@ -223,6 +223,7 @@ notes_want_flights(const QlogNotes *notes, const QcCursor *cursor)
 
 	return (notes_want(notes, QLOG_STATE_LEASED) && cursor->nleased > 0) ||
 		(notes_want(notes, QLOG_STATE_RETRYING) && cursor->nflights > cursor->nleased) ||
+		(notes_want(notes, QLOG_STATE_PAUSED) && cursor->nwaiting > 0) ||
 		(cursor->untried && ((notes_want(notes, QLOG_STATE_READY) && has_due) || notes_want(notes, QLOG_STATE_DELAYED)));
 }
 

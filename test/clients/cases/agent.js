@@ -7,7 +7,7 @@ const { existsSync } = require('node:fs');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { Client } = require('pg');
 
-const { Reject, Runner, Unavailable } = require(`${process.env.TEST_INPUTS}/doc/clients/node`);
+const { Reject, Runner, Snooze, Unavailable } = require(`${process.env.TEST_INPUTS}/doc/clients/node`);
 const variable = new AsyncLocalStorage();
 const running = {};
 
@@ -36,6 +36,9 @@ const steps = {
   },
   reject() {
     throw new Reject('it is rejected');
+  },
+  pause(_, path) {
+    if (!existsSync(path)) throw new Snooze('infinity');
   },
   service({ payload: { n } }, path, { retry_after: retryAfter, ...options }) {
     if (existsSync(path)) return;

@@ -13,7 +13,7 @@ import threading
 import time
 
 import psycopg
-from qlog_pg import AsyncRunner, Handler, Reject, Runner, Unavailable
+from qlog_pg import AsyncRunner, Handler, Reject, Runner, Snooze, Unavailable
 
 IS_ASYNC = os.environ["QLOG_AGENT"] == "asyncio"
 variable = contextvars.ContextVar("variable", default=None)
@@ -57,6 +57,9 @@ async def take(job, step, value=None, inner=None):
         raise type("Failure", (Exception,), {"sqlstate": value})("it failed")
     elif step == "reject":
         raise Reject("it is rejected")
+    elif step == "pause":
+        if not os.path.exists(value):
+            raise Snooze("infinity")
     elif step == "service":
         if not os.path.exists(value):
             report("refused", n=n)

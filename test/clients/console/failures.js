@@ -261,6 +261,21 @@ run({
     assert.equal(await sql('SELECT paused FROM qlog_queues'), 'pop');
   },
 
+  async 'a paused key outlasts the end of a back-off, and goes on when its job is run'({ act }) {
+    for (const key of ['banned', 'held']) await fill('calls', 1, 2, key);
+    await sql(`SELECT queue_back_off(lease_id, NULL, '1 h', '429', true) FROM queue_pop('calls', partition => 'banned');
+      SELECT queue_pause('calls', partition => 'held')`);
+    const blocked = () => sql("SELECT coalesce(string_agg(partition || ' ' || reason, ', '), 'none') FROM qlog_blocked_partitions");
+    assert.equal((await act({ kind: 'end-back-off', queue: 'calls', groups: [''] }, 0)).state, 'done');
+    assert.equal(await blocked(), 'held pause');
+
+    const page = await open('overview', { queue: 'calls' });
+    await link(panel(page, 'Blocked keys'), 'held').click();
+    await shows(page.locator('main'), /holds the pause of its key/);
+    assert.equal((await act({ kind: 'run', target: { filter: { queue: 'calls', state: 'paused' } } }, 1)).state, 'done');
+    assert.equal(await blocked(), 'none');
+  },
+
   async 'the pages work on a standby'() {
     await sql(`SELECT queue_create('jobs', '${KEEP}')`);
     await fill('jobs', 17, 17);

@@ -155,23 +155,6 @@ subtest 'the rate in a runner' => sub {
 	undef $runner;
 };
 
-subtest 'a paused key' => sub {
-	local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE)} = ($node->host, $node->port, 'app', 'pasted');
-	local $ENV{PYTHONPATH} = "$ENV{TEST_INPUTS}/doc/clients/python";
-
-	my $pasted = QlogWire->to($node, dbname => 'pasted', user => 'app');
-	my $code = (page_blocks("$page#pause-one-key", 'python'))[0]{code} =~ s/10 s/100 ms/r;
-	my $popped = q{select popped from qlog_stat_queues where queue = 'bills'};
-
-	$runner = IPC::Run::start([ 'python3', '-c', $code ], '<', \undef, '>', \my $printed);
-	$node->wait_until(sub { $runner->pump_nb; $printed && $pasted->value($popped) > 10 }, 'more snoozes than a job has attempts');
-	is($printed, "bob\n", 'only the other key runs');
-	$pasted->value('delete from paused');
-	$node->wait_until(sub { $runner->pump_nb; $printed =~ /ann\nann\n/ }, 'the paused key');
-	is($printed, "bob\nann\nann\n", 'after the DELETE, its jobs run once');
-	$runner->kill_kill(grace => 1);
-	undef $runner;
-};
 $node->stop;
 
 done_testing();

@@ -1,4 +1,4 @@
-# The example of doc/howto/services.md does what the page says, in Python and Node.js, against a service that bans.
+# The examples of doc/howto/services.md do what the page says, in Python and Node.js, against a service that bans.
 # Needs: python3-psycopg
 # Needs from npm: pg@8
 
@@ -7,6 +7,7 @@ use warnings;
 
 use IPC::Run ();
 use JSON::PP 'decode_json';
+use List::Util 'uniq';
 use PostgreSQL::Test::Utils;
 use QlogNode;
 use QlogPage;
@@ -137,31 +138,76 @@ subtest 'the trigger works for any role' => sub {
 	is($web->query($edit)->{error}, '42501', 'without SECURITY DEFINER it cannot');
 };
 
-subtest 'webhooks' => sub {
-	$db->value(qq{select queue_push('webhooks', json_build_object('url', 'http://127.0.0.1:$port/' || receiver, 'event', json_build_array('e')), receiver)
-		from unnest(array['down', 'a', 'b', 'c']) as receiver, generate_series(1, 10)});
-	start_runner('python', 'webhooks-and-a-limit-for-each-tenant');
-	await($db, q{acked = 30 and leased = 0 from qlog_stat_queues where queue = 'webhooks'});
-	is(scalar(grep { $_->{path} eq '/down' } calls()), 1, 'a receiver that is down gets one call, and holds up no other');
-	is($db->value(q{select count(*) from qlog_messages where queue = 'webhooks' and state <> 'dead'}), 10, 'its jobs wait');
+my $hooks = 'webhooks-and-a-limit-for-each-tenant';
+my ($list, $resume, $give_up) = map { $_->{code} } page_blocks("$page#replay-what-a-receiver-has-missed", 'sql');
 
-	my ($pauses, $errors) = map { s/'embed'/'webhooks'/r } split /;\n/, (page_blocks("$page#watch-and-end-a-pause", 'sql'))[0]{code};
+# Returns the numbers of the events that a receiver has taken, or else refused.
+sub events_of
+{
+	my ($receiver, $is_refused) = @_;
 
-	is($db->value("select partition from ($pauses) as paused"), 'down', 'the page shows its key');
-	like($db->value("select split_part from ($errors) as errors"), qr/HTTP Error 429/, 'and what it has said');
-	stop_runners();
-};
+	return join ' ', map { $_->{texts}[0] } grep { $_->{path} eq "/hook/$receiver" && !$_->{is_refused} == !$is_refused } calls();
+}
 
-subtest 'a webhook that is redirected keeps its event' => sub {
-	my $moved = q{from qlog_messages where queue = 'webhooks' and partition ~ '^30'};
+foreach my $language (sort keys %programs)
+{
+	my $db = QlogWire->to($node, dbname => $language, user => 'app');
+	my $add = sub {
+		my ($receiver, $path, $events) = @_;
 
-	$db->value(qq{select queue_push('webhooks', json_build_object('url', 'http://127.0.0.1:$port/moved/' || status, 'event', json_build_array('e')), status)
-		from unnest(array['301', '302', '303', '307', '308']) as status});
-	start_runner('python', 'webhooks-and-a-limit-for-each-tenant');
-	await($db, "count(*) = 0 $moved and last_error is null");
-	is($db->value("select count(*) $moved and last_error ~ ('HTTP Error ' || partition)"), 5, 'each job has failed, and names the status');
-	stop_runners();
-};
+		$db->value("insert into receivers values ('$receiver', 'http://127.0.0.1:$port/$path') on conflict do nothing");
+		$db->value("select count(queue_push('webhooks', json_build_array(n::text), '$receiver')) from generate_series($events) as n");
+	};
+	my $disabled = 'coalesce(string_agg(id || $$ $$ || missed, $$, $$ order by id), $$none$$) from (' . $list =~ s/;\s*\z//r . ') as listed';
+
+	# The page's own receiver does not exist.
+	$db->value('delete from receivers');
+	subtest "$language: webhooks" => sub {
+		append_to_file("$dir/$_->[0].status", $_->[1]) foreach [ flaky => 500 ], [ shop => 410 ], [ silent => 503 ];
+		$add->($_, "hook/$_", '1, 5') foreach qw(good flaky shop silent);
+		$add->('down', 'down', '1, 5');
+		$db->value(q{update receivers set failing_since = now() - interval '73 h' where id = 'silent'});
+		start_runner($language, $hooks);
+		await($db, "'shop 5, silent 5' = $disabled");
+		$node->wait_until(sub { events_of('flaky', 1) =~ /1 1/ && events_of('good') =~ /5/ }, 'a retry');
+		is(events_of('good'), '1 2 3 4 5', 'the failing receivers hold up no other');
+		is(scalar(grep { $_->{path} eq '/down' } calls()), 1, 'a receiver that asks for a long wait gets one call');
+		is(events_of('flaky', 1) =~ s/1 ?//gr, '', 'no event passes a failing one');
+		is(scalar(uniq map { $_->{id} } grep { $_->{path} eq '/hook/flaky' } calls()), 1, 'a retry has the same id');
+
+		my ($pauses, $errors) = map { s/'embed'/'webhooks'/r } split /;\n/, (page_blocks("$page#watch-and-end-a-pause", 'sql'))[0]{code};
+
+		is($db->value("select count(*) from ($pauses) as paused where partition = 'down'"), 1, 'the page shows a key that waits');
+		is($db->value("select count(*) from ($errors) as errors where split_part ~ '429'"), 1, 'and what it has said');
+
+		unlink "$dir/flaky.status";
+		await($db, q{error is null and failing_since is null from receivers where id = 'flaky'});
+		$node->wait_until(sub { events_of('flaky') =~ /5/ }, 'the mended receiver');
+		is(events_of('flaky'), '1 2 3 4 5', 'a receiver that is back gets its events in order');
+
+		$add->('shop', 'hook/shop', '6, 8');
+		is($db->value("select $disabled"), 'shop 8, silent 5', 'the events of a disabled receiver collect');
+		is(events_of('shop', 1) . ' ' . events_of('silent', 1), '1 1', 'and it gets no more calls');
+		is($db->value(q{select count(*) from qlog_health where queue = 'webhooks' and severity <> 'info'}), 0, 'there is no alert');
+		unlink "$dir/shop.status", "$dir/silent.status";
+		$db->value($resume);
+		$node->wait_until(sub { events_of('shop') =~ /8/ }, 'the replay');
+		is(events_of('shop'), '1 2 3 4 5 6 7 8', 'after the resume it gets all that it has missed, in order');
+		$db->value($give_up =~ s/shop/silent/r);
+		is($db->value("select $disabled") . events_of('silent'), 'none', 'a receiver that is given up gets nothing');
+		stop_runners();
+	};
+
+	subtest "$language: a webhook that is redirected keeps its event" => sub {
+		my $moved = q{from qlog_messages where queue = 'webhooks' and partition ~ '^30'};
+
+		$add->($_, "moved/$_", '1, 1') foreach 301, 302, 303, 307, 308;
+		start_runner($language, $hooks);
+		await($db, "count(*) = 0 $moved and last_error is null");
+		is($db->value("select count(*) $moved and last_error ~ ('HTTP (Error )?' || partition)"), 5, 'each job has failed, and names the status');
+		stop_runners();
+	};
+}
 $node->stop;
 
 done_testing();

@@ -201,6 +201,17 @@ is(on_nodes($options), 't|pop/t|pop', 'options reach all nodes');
 $router->sql("select queue_reset('split', 'lease'), queue_resume('split')");
 is(on_nodes($options), 'f|/f|', 'and so do resets');
 
+my $keys = q{unnest('{p,q,r,s}'::text[]) key};
+my $pop_keys = "select count(*) from $keys, queue_pop('split', 9, partition => key, auto_ack => true)";
+gives(qq{
+	select count(queue_push('split', '1', key)) from $keys, generate_series(1, 2);
+	select count(queue_pause('split', partition => key)) from $keys where key <> 's';
+	select queue_release(lease_id, null, 'infinity') from queue_pop('split', partition => 's');
+	$pop_keys}, '8 3 1 0', 'an operator and a job pause keys on their nodes');
+gives("select count(queue_resume('split', partition => key)) from $keys; $pop_keys", '4 8', 'and the keys are resumed');
+is($router->sqlstate("select queue_pause('split', partition => $_->[0])"), $_->[1], "a pause of $_->[0] is refused")
+	foreach [ q{'p'}, '55000' ], [ 'null', '22004' ];
+
 # Several queues in one call. "c" is on node 0, and "a" and "e" are on node 1.
 gives(q{
 	select count(queue_push(q, '1')) from unnest('{a,c,e}'::text[]) q;

@@ -39,6 +39,20 @@ async function steer(client, queue) {
   assert.equal(await column('paused', queue), 'pop');
   await resumeQueue(client, queue);
 
+  const keyed = await push(client, queue, 0, { partition: 7 });
+  const state = async () =>
+    (await sql('SELECT state FROM qlog.qlog_messages WHERE queue = $1', queue))[0][0];
+  for (const group of [undefined, '']) {
+    await pauseQueue(client, queue, { partition: 7, group });
+    assert.equal(await state(), 'paused');
+    await resumeQueue(client, queue, { partition: 7, group });
+    assert.equal(await state(), 'ready');
+  }
+  await assert.rejects(pauseQueue(client, queue, { partition: 7, side: 'pop' }), /takes no side/);
+  await assert.rejects(resumeQueue(client, queue, { partition: undefined }), /must be a key/);
+  await assert.rejects(resumeQueue(client, queue, { group: '' }), /needs a partition/);
+  await jobCancel(client, queue, keyed);
+
   const ids = await pushBatch(client, queue, [1, 2, 3, 2n ** 60n, 5]);
   assert.equal(await jobCancel(client, queue, ids[0]), true);
   assert.equal(await jobCancel(client, queue, ids[0]), false);

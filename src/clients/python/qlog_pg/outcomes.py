@@ -26,7 +26,7 @@ _STATUS = """
 class Status:
     """The columns of job_status."""
 
-    state: Literal["delayed", "ready", "running", "retrying", "dead", "done", "unknown"]
+    state: Literal["delayed", "ready", "running", "retrying", "paused", "dead", "done", "unknown"]
     result: Any
     error: str | None
     progress: Any

@@ -74,6 +74,15 @@ def test_each_function_with_a_name_that_looks_like_a_value(library, queue):
 
         first, second = await call("push_batch", [1, {"n": 2}], headers=[None, {"a": 1}])
         third = await call("push", b"\0\xff", partition="7")
+        for group in None, "":
+            await call("pause_queue", partition=7, group=group)
+            status = await call("job_status", third)
+            assert (status.state, status.visible_at) == ("paused", None)
+            await call("resume_queue", partition=7, group=group)
+            assert (await call("job_status", third)).state == "ready"
+        for wrong in {}, {"side": "pop", "partition": 7}, {"side": "pop", "group": ""}:
+            with pytest.raises(TypeError):
+                await call("pause_queue", **wrong)
         await call("pause_queue", side="pop")
         kill(queue)
         assert (await call("queue_counts")).dead == 0

@@ -20,6 +20,7 @@ const { isServerConflict, lacksExtension, someCause } = require('./errors');
  * conflict, queue_fail decides: mostly the job waits for free, as after a release.
  * queue_back_off does the same for an unavailable service.
  * @typedef {{ kind: 'release', cause: 'snooze', delay: string }
+ *   | { kind: 'release', cause: 'pause' }
  *   | { kind: 'release', cause: 'unavailable', backOff: BackOff }
  *   | { kind: 'release', cause: 'suspension', suspension: Suspension }
  *   | { kind: 'release', cause: 'conflict' }
@@ -48,6 +49,9 @@ function answerFor(failure) {
     // With 0, the server makes its shortest pause.
     const backOff = { seconds: skipsWaits ? 0 : error.seconds, onlyPartition: error.onlyPartition };
     return { kind: 'release', cause: 'unavailable', backOff };
+  }
+  if (error instanceof Snooze && /^\s*infinity\s*$/i.test(error.delay)) {
+    return { kind: 'release', cause: 'pause' };
   }
   if (error instanceof Snooze) return { kind: 'release', cause: 'snooze', delay: error.delay };
   if (error instanceof Suspension)

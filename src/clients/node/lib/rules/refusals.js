@@ -1,19 +1,22 @@
-// What a run holds back after a job has thrown Unavailable.
+// What a run holds back after a job has thrown Unavailable, or has paused its key.
 //
 // The server pauses the queue or the key only when it gets that job's answer. Until then nothing is
 // popped. The messages that were popped before, and would call the same service, go back.
 'use strict';
 
 /** @typedef {import('./lease').Lease} Lease */
+/** @typedef {import('./lease').Policy} Policy */
 
 // Pops wait at most so long for an answer, as its message may be locked for long.
 const ANSWER_PATIENCE_MS = 1000;
+// As on the server, so many keys that are refused without a success in between show an outage.
+const OUTAGE_KEYS = 3;
 
 class Refusal {
   isAnswered = false;
+  /** Refusals.add() sets this in an outage. Otherwise only the keys are meant. */
+  isForQueue = false;
   #at;
-  /** @type {Set<string> | undefined} Without it, the whole queue is meant. */
-  #partitions;
 
   /**
    * @param {import('./answers').BackOff} backOff
@@ -25,11 +28,8 @@ class Refusal {
     this.#at = now;
     this.endsAt = now + 1000 * seconds;
     this.policy = policy;
-    this.isForQueue = !onlyPartition;
-    if (!onlyPartition) return;
-    this.#partitions = new Set(messages.map(({ partition }) => partition));
-    // The messages of the default partition share no key, so the server lets them go on.
-    if (!policy.orders('')) this.#partitions.delete('');
+    this.onlyPartition = onlyPartition;
+    this.keys = messages.map(({ partition }) => partition);
   }
 
   /** @param {number} now */
@@ -43,9 +43,13 @@ class Refusal {
    */
   mark(lease) {
     if (lease.policy !== this.policy) return;
-    if (this.#partitions === undefined) lease.isRefused = true;
-    else
-      lease.refusedPartitions = new Set([...(lease.refusedPartitions ?? []), ...this.#partitions]);
+    if (this.isForQueue) {
+      lease.isRefused = true;
+      return;
+    }
+    // The messages of the default partition share no key, so the server lets them go on.
+    const held = this.keys.filter((key) => key !== '' || this.policy.orders(''));
+    lease.refusedPartitions = new Set([...(lease.refusedPartitions ?? []), ...held]);
   }
 }
 
@@ -53,10 +57,22 @@ class Refusal {
 class Refusals {
   /** @type {Refusal[]} */
   #recent = [];
+  /** @type {Map<Policy, Set<string>>} The keys of each queue, until a job succeeds. */
+  #keysInARow = new Map();
 
   /** @param {Refusal} refusal */
   add(refusal) {
     this.#recent.push(refusal);
+    if (refusal.onlyPartition) return;
+    const inARow = this.#keysInARow.get(refusal.policy) ?? new Set();
+    this.#keysInARow.set(refusal.policy, inARow);
+    if (inARow.size < OUTAGE_KEYS) for (const key of refusal.keys) inARow.add(key);
+    refusal.isForQueue = inARow.has('') || inARow.size >= OUTAGE_KEYS;
+  }
+
+  /** @param {Policy} policy */
+  noteSuccess(policy) {
+    this.#keysInARow.delete(policy);
   }
 
   /**

@@ -61,16 +61,34 @@ test('it is a snooze, whose reason has the cause', () => {
 function spared(refused, onlyPartition, options) {
   const messages = messagesIn('a', 'b', '');
   const lease = leaseOf(messages, policy(options));
-  new Refusal({ seconds: 5, onlyPartition }, lease, messagesIn(...refused), 0).mark(lease);
+  const refusals = new Refusals();
+  refusals.add(new Refusal({ seconds: 5, onlyPartition }, lease, messagesIn(...refused), 0));
+  refusals.mark(lease);
   return messages.filter((each) => !lease.refusesAny([each])).map(({ partition }) => partition);
 }
 
 test('a refusal holds back its queue or its keys', () => {
-  assert.deepEqual(spared(['a'], false), []);
+  assert.deepEqual(spared([''], false), []);
+  assert.deepEqual(spared(['a'], false), ['b', '']);
+  assert.deepEqual(spared(['x', 'y', 'z'], false), []);
+  assert.deepEqual(spared(['x', 'y', 'z'], true), ['a', 'b', '']);
   assert.deepEqual(spared(['a'], true), ['b', '']);
   assert.deepEqual(spared(['a', 'b'], true), ['']);
   assert.deepEqual(spared([''], true), ['a', 'b', '']);
   assert.deepEqual(spared([''], true, { ordered: 'true' }), ['a', 'b']);
+});
+
+test('three keys show an outage only without a success in between', () => {
+  const [refusals, own] = [new Refusals(), policy()];
+  const isOutage = (key) => {
+    const messages = messagesIn(key);
+    const refusal = new Refusal({ seconds: 5 }, leaseOf(messages, own), messages, 0);
+    refusals.add(refusal);
+    return refusal.isForQueue;
+  };
+  assert.deepEqual(['a', 'a', 'b'].map(isOutage), [false, false, false]);
+  refusals.noteSuccess(own);
+  assert.deepEqual(['c', 'd', 'e', 'c'].map(isOutage), [false, false, true, true]);
 });
 
 test('a probe follows two refusals in a row', () => {

@@ -1,4 +1,4 @@
-"""What a runner holds back after a job has raised Unavailable.
+"""What a runner holds back after a job has raised Unavailable, or has paused its key.
 
 The server pauses the queue or the key only when it gets that job's answer. Until then nothing is
 popped. The messages that were popped before, and would call the same service, go back.
@@ -13,6 +13,9 @@ from .lease import PARTITION, Lease, Row
 
 # Pops wait at most so many seconds for an answer, as its message may be locked for long.
 ANSWER_PATIENCE = 1
+
+# As on the server, so many keys that are refused without a success in between show an outage.
+OUTAGE_KEYS = 3
 
 
 @dataclass
@@ -38,16 +41,22 @@ class Refusals:
 
     def __init__(self) -> None:
         self._recent: list[Refusal] = []
+        self.keys_in_a_row: dict[str, set[str]] = {}  # for each queue, until a job succeeds
 
     def add(self, back_off: BackOff, lease: Lease, rows: list[Row], now: float) -> Refusal:
-        partitions = None
-        if back_off.only_partition:
-            partitions = {row[PARTITION] for row in rows}
-            if not lease.policy.orders(""):
-                partitions.discard("")  # Its messages share no key, so the server lets them go on.
-        refusal = Refusal(back_off, lease.queue, partitions, now)
+        keys = {row[PARTITION] for row in rows}
+        is_for_queue = not back_off.only_partition and self._shows_outage(lease.queue, keys)
+        if not lease.policy.orders(""):
+            keys.discard("")  # Its messages share no key, so the server lets them go on.
+        refusal = Refusal(back_off, lease.queue, None if is_for_queue else keys, now)
         self._recent.append(refusal)
         return refusal
+
+    def _shows_outage(self, queue: str, keys: set[str]) -> bool:
+        in_a_row = self.keys_in_a_row.setdefault(queue, set())
+        if len(in_a_row) < OUTAGE_KEYS:
+            in_a_row |= keys
+        return "" in in_a_row or len(in_a_row) >= OUTAGE_KEYS
 
     def note_answered(self, back_off: BackOff) -> None:
         for refusal in self._recent:

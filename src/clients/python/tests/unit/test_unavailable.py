@@ -8,7 +8,7 @@ from decimal import Decimal
 
 import pytest
 from qlog_pg import Snooze, Unavailable
-from qlog_pg.rules.answers import ACK, answer_for_unavailable
+from qlog_pg.rules.answers import ACK, answer_for_snooze, answer_for_unavailable
 from qlog_pg.rules.lease import Policy
 from qlog_pg.rules.probes import PROBE_PATIENCE
 from qlog_pg.rules.refusals import ANSWER_PATIENCE
@@ -97,6 +97,21 @@ def test_only_the_key_is_held_back():
     bench.pop("a3 b2", policy=policy)
     calls = bench.work_off(refusing("a1", "-1", only_partition=True))
     assert calls == ["a1", "b1", "-1", "-2", "b2"]
+
+
+def test_only_three_keys_in_a_row_hold_back_the_queue():
+    bench = Bench()
+    bench.pop("a1 b1 c1 d1 d2 e1 f1 g1 -1")
+    calls = bench.work_off(refusing("a1", "b1", "d1", "e1", "f1"))
+    assert calls == ["a1", "b1", "c1", "d1", "e1", "f1"]
+
+
+@pytest.mark.parametrize("delay", ["infinity", " Infinity", float("inf")])
+def test_a_paused_key_starts_no_other_job(delay):
+    bench, pause = Bench(), answer_for_snooze(Snooze(delay))
+    bench.pop("a1 b1 a2 -1", policy=Policy.of_options({"partition_concurrency": 9}))
+    assert bench.work_off(lambda ids: pause if ids == ["a1"] else ACK) == ["a1", "b1", "-1"]
+    assert (pause.kind, pause.detail) == ("release", "infinity")
 
 
 def test_the_rest_of_a_halved_batch_goes_back():
