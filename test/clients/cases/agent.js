@@ -110,4 +110,4 @@ setInterval(() => {
   if (value !== health) report('health', { value: (health = value) });
 }, 100);
 runner.stopOnSignals();
-(drain ? runner.drain() : runner.run()).then(() => process.exit());
+(drain ? runner.drain({ skipWaits: drain !== 'due' }) : runner.run()).then(() => process.exit());

@@ -11,6 +11,7 @@ import signal
 import sys
 import threading
 import time
+from functools import partial
 
 import psycopg
 from qlog_pg import AsyncRunner, Handler, Reject, Runner, Snooze, Unavailable
@@ -134,5 +135,5 @@ if config["options"].get("on_death"):
 runner = (AsyncRunner if IS_ASYNC else Runner)("", handlers, **config["options"])
 runner.stop_on_signals()
 threading.Thread(target=probe, daemon=True).start()
-work = runner.drain if config["drain"] else runner.run
+work = partial(runner.drain, skip_waits=config["drain"] != "due") if config["drain"] else runner.run
 asyncio.run(work()) if IS_ASYNC else work()

@@ -259,7 +259,25 @@ class Running(Case):
                 self.until(lambda: self.seen("health", "value")[-1])
         self.at_some_pace(attempt)
 
-    def test_drain(self):
+    def test_drain_runs_only_what_is_due(self):
+        self.new_queue(retry_delay="1 h", retry_limit=3)
+        for n, delay in (1, "30 days"), (2, "500 ms"):
+            self.sql(f"""SELECT queue_push('{self.queue}', '{{"n": {n}, "steps": [["insert"]]}}', delay => '{delay}')""")
+        self.push([3], FAIL, key="held")
+        self.push([4], "insert", key="held")
+        self.push([5], "insert", ["sql", f"""SELECT queue_push('{self.queue}', '{{"n": 6, "steps": [["insert"]]}}')"""])
+        with self.agent(drain="due"):
+            pass
+        self.assertEqual((self.done(), self.seen("call", "attempt", n=3), self.stat("acked, dead")), ([2, 5, 6], [1], (3, 0)))
+
+    def test_drain_leaves_a_paused_queue(self):
+        self.push([1], "insert")
+        self.sql(f"SELECT queue_pause('{self.queue}', 'pop')")
+        with self.agent(drain="due"):
+            pass
+        self.assertEqual(self.done(), [])
+
+    def test_drain_skips_waits_on_request(self):
         self.new_queue(retry_delay="1 h", retry_limit=3)
         self.push([1], "insert", ["before", 3, FAIL], ["sql", f"""SELECT queue_push('{self.queue}', '{{"n": 3, "steps": [["insert"]]}}', delay => '1 day')"""])
         self.push([2], FAIL)

@@ -6,6 +6,7 @@ import pg from 'pg';
 import { Reject, Runner, Snooze, flowCancel, flowMembers, flowOpen, flowStatus, flowWait, jobSend, jobStatus, jobSteps, jobWait, push, pushBatch, queueCounts } from 'qlog-pg';
 
 const LONG = { timeout: '3 min' };
+const HURRIED = { ...LONG, skipWaits: true };
 const ODD = { text: '\'"\\{,} \0 \ud800 é 😀 $1 $& qlog.x NULL', n: 2n ** 63n - 1n };
 const CREATE = 'CREATE EXTENSION IF NOT EXISTS qlog_jobs SCHEMA "Some jobs"';
 const [db, admin] = [new pg.Client(), new pg.Client({ user: process.env.SUPERUSER })];
@@ -62,7 +63,7 @@ const cases = {
     }
     for (const writes of [false, true]) {
       const ids = await pushBatch(db, 'q', results.map((_, n) => ({ n, writes })), { partitions: results.map(() => 'k"é') });
-      await runner({ q: { handler, outcomes: '2 h' } }).drain(LONG);
+      await runner({ q: { handler, outcomes: '2 h' } }).drain(HURRIED);
       const found = await statuses(ids);
       assert.equal(found.map(({ state, attempt }) => state + attempt).join(), 'done1,done1,done1,dead1,dead1,dead1');
       assert.deepEqual(found.slice(0, 3).map(({ result }) => result), results.slice(0, 3));
@@ -77,20 +78,20 @@ const cases = {
   async batchOfAGroup() {
     await db.query("SELECT qlog.queue_subscribe('q', 'g')");
     const ids = await pushBatch(db, 'q', [1, 2, 0]);
-    await runner({ q: { handler: ({ jobs }) => jobs.flatMap(({ payload }) => -payload || []), batch: 9, outcomes: true } }, { group: 'g' }).drain(LONG);
+    await runner({ q: { handler: ({ jobs }) => jobs.flatMap(({ payload }) => -payload || []), batch: 9, outcomes: true } }, { group: 'g' }).drain(HURRIED);
     assert.deepEqual((await statuses(ids, { group: 'g' })).map(({ result, state }) => result ?? state), [-1, -2, 'dead']);
     assert.equal((await jobStatus(db, 'q', ids[0])).state, 'ready');
   },
 
   async reorderedBatch() {
     const ids = await pushBatch(db, 'q', [3, 1, 2]);
-    await runner({ q: { handler: ({ jobs }) => jobs.reverse().map(({ payload }) => payload), batch: 9, outcomes: true } }).drain(LONG);
+    await runner({ q: { handler: ({ jobs }) => jobs.reverse().map(({ payload }) => payload), batch: 9, outcomes: true } }).drain(HURRIED);
     assert.deepEqual((await statuses(ids)).map(({ result, attempt }) => [result, attempt]), [[3, 1], [1, 1], [2, 1]]);
   },
 
   async returnedReject() {
     const id = await push(db, 'q', 1);
-    await runner({ q: () => new Reject('no') }).drain(LONG);
+    await runner({ q: () => new Reject('no') }).drain(HURRIED);
     assert.equal((await jobStatus(db, 'q', id)).state, 'dead');
   },
 
@@ -101,7 +102,7 @@ const cases = {
       if (calls === 1) throw new Error('once');
     }
     await push(db, 'q', 1);
-    await runner({ q: handler }, { around: (_, next) => next().catch(next) }).drain(LONG);
+    await runner({ q: handler }, { around: (_, next) => next().catch(next) }).drain(HURRIED);
     assert.deepEqual(await value('SELECT array_agg(n) FROM done'), [2]);
   },
 
@@ -137,7 +138,7 @@ const cases = {
     const other = await flowOf([4]);
     await assert.rejects(push(db, 'q', Buffer.from('1'), { flow: other }), /JSON/);
     assert.deepEqual([await flowCancel(db, other), await flowCancel(db, other)], [true, false]);
-    await runner({ q: { handler, outcomes: true }, after }).drain(LONG);
+    await runner({ q: { handler, outcomes: true }, after }).drain(HURRIED);
     assert.deepEqual(seen, ['sum', 'dead', 6, 3, 2]);
   },
 
@@ -201,7 +202,7 @@ const cases = {
       await pushBatch(db, 'once', payloads);
       await running(handlers, () => until(async () => await count('delayed + dead') === payloads.length));
       await admin.query(CREATE);
-      await runner(handlers).drain(LONG);
+      await runner(handlers).drain(HURRIED);
       assert.deepEqual([await count('dead'), await count('acked'), [...attempts]], [0, payloads.length, [1]]);
       await db.query("SELECT qlog.queue_drop('once')");
     }

@@ -60,7 +60,7 @@ class Jobs(unittest.TestCase):
 
         for writes in False, True:
             ids = qlog.push_batch(db, "q", [{"n": n, "writes": writes} for n in range(6)], partitions=['k"é'] * 6)
-            Runner("", {"q": Handler(handle, outcomes="2 h")}).drain(LONG)
+            Runner("", {"q": Handler(handle, outcomes="2 h")}).drain(LONG, skip_waits=True)
             found = [qlog.job_status(db, "q", each) for each in ids]
             self.assertEqual([(each.state, each.attempt) for each in found], [("done", 1)] * 3 + [("dead", 1)] * 3)
             self.assertEqual([each.result for each in found[:3]], results[:3])
@@ -76,12 +76,12 @@ class Jobs(unittest.TestCase):
             return [job.payload for job in batch.jobs]
 
         ids = qlog.push_batch(db, "q", [3, 1, 2])
-        Runner("", {"q": Handler(handle, batch=9, outcomes=True)}).drain(LONG)
+        Runner("", {"q": Handler(handle, batch=9, outcomes=True)}).drain(LONG, skip_waits=True)
         self.assertEqual([qlog.job_status(db, "q", each).result for each in ids], [3, 1, 2])
 
     def test_returned_reject(self):
         job_id = qlog.push(db, "q", 1)
-        Runner("", {"q": lambda job: qlog.Reject("no")}).drain(LONG)
+        Runner("", {"q": lambda job: qlog.Reject("no")}).drain(LONG, skip_waits=True)
         self.assertEqual(qlog.job_status(db, "q", job_id).state, "dead")
 
     def test_batch_of_a_group(self):
@@ -124,7 +124,7 @@ class Jobs(unittest.TestCase):
                 async with own.transaction():
                     flow = await qlog.flow_open_async(own, "after", "sum", on_failure="continue", keep="1 h")
                     await qlog.push_batch_async(own, "q", [0, 1, 2], flow=flow)
-                await AsyncRunner("", {"q": Handler(member, outcomes=True), "after": Handler(after, outcomes=True)}).drain(LONG)
+                await AsyncRunner("", {"q": Handler(member, outcomes=True), "after": Handler(after, outcomes=True)}).drain(LONG, skip_waits=True)
                 return await qlog.job_wait_async(own, "after", value('SELECT follow_up_id FROM "Some jobs".job_flows'))
 
         self.assertEqual(asyncio.run(main()).result, ["sum", "dead", 6, 3, 2])

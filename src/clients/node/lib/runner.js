@@ -50,13 +50,17 @@ class Runner {
   }
 
   /**
-   * For tests: works without delays and schedules until the queues hold only dead letters.
-   * @param {{ timeout?: string | null, events?: import('..').Events, replay?: boolean }} [options]
+   * Works until no job is running or due, and leaves schedules out.
+   * @param {import('..').DrainOptions} [options]
    */
-  async drain({ timeout = '30 s', events, replay = false, ...unknown } = {}) {
-    checkNames('drain', unknown, ['timeout', 'events', 'replay']);
+  async drain({ timeout = '30 s', skipWaits = false, events, replay = false, ...unknown } = {}) {
+    checkNames('drain', unknown, ['timeout', 'skipWaits', 'events', 'replay']);
+    checkFlag('replay', replay);
+    if (!checkFlag('skipWaits', skipWaits) && (events != null || replay)) {
+      throw new TypeError('events and replay need skipWaits: true');
+    }
     const waiting = new Set();
-    const mode = hurriedMode(toEvents(events), waiting, checkFlag('replay', replay));
+    const mode = skipWaits ? hurriedMode(toEvents(events), waiting, replay) : RUNNER_MODE;
     const limitMs = milliseconds('timeout', timeout) || undefined; // Zero means no limit too.
     if (this.#runs.isStopped) throw new Error('a runner that was stopped cannot drain its queues');
     if (this.#plan.settings.queues.length === 0) return;

@@ -208,7 +208,7 @@ const tests = {
     const runner = new Runner({}, { [queue]: { handler, resetAttempts: true } });
     await runner.runJob(db, queue, 1, { attempt: 2, events: { b: 2 }, replay: true });
     await push(db, queue, 1);
-    await runner.drain({ events: { b: 2 }, replay: true });
+    await runner.drain({ skipWaits: true, events: { b: 2 }, replay: true });
     assert.deepEqual(seen, Array(2).fill([null, null, { name: 'b', payload: 2 }]));
   },
 

@@ -341,7 +341,7 @@ const tests = {
         const options = { events: { b: 2, a: 1 }, replay };
         if (helper === 'drain') {
           await push(db, queue, { n: 1 });
-          await runner.drain({ ...options, timeout: null });
+          await runner.drain({ skipWaits: true, ...options, timeout: null });
         } else {
           const client = new Client();
           await client.connect();

@@ -78,7 +78,7 @@ runTests(
           await write(job);
           await push(job.db, next, 2);
         }
-        await new Runner(config, { [queue]: handler }).drain();
+        await new Runner(config, { [queue]: handler }).drain({ skipWaits: true });
         assert.deepEqual([await written(queue), await stat(next, 'ready')], [[1], '1']);
       },
     ),

@@ -580,7 +580,7 @@ const tests = {
       if (job.payload === 1) await job.waitFor('never');
       await write(job, job.payload);
     };
-    await new Runner({}, { [queue]: handler }).drain({ timeout: '10 s' });
+    await new Runner({}, { [queue]: handler }).drain({ skipWaits: true, timeout: '10 s' });
     assert.deepEqual(
       [await written(queue), await stat(queue, 'delayed, blocked')],
       [[3, 4], '1 1'],
@@ -597,7 +597,7 @@ const tests = {
         if (++runs === 2) await sender.query('COMMIT');
         await write(job, await job.waitFor('late'));
       };
-      await new Runner({}, { [queue]: handler }).drain();
+      await new Runner({}, { [queue]: handler }).drain({ skipWaits: true });
     });
     assert.deepEqual(await written(queue), [7]);
   },
@@ -630,12 +630,12 @@ const tests = {
     });
 
     await push(db, queue, 1);
-    await runner.drain({ events: { needed: 4 } });
+    await runner.drain({ skipWaits: true, events: { needed: 4 } });
     const id = await push(db, queue, 1);
-    await runner.drain();
+    await runner.drain({ skipWaits: true });
     assert.deepEqual([await written(queue), await stat(queue, 'delayed')], [[1, 1, 4], '1']);
     await jobSend(db, queue, id, 'needed', 5);
-    await runner.drain();
+    await runner.drain({ skipWaits: true });
     assert.deepEqual(await written(queue), [1, 1, 4, 5]);
   },
 };

@@ -76,7 +76,7 @@ runTests(
         await job.sleep('nap', '1 h');
         await job.step('second', ignore);
       };
-      await new Runner({}, { [queue]: handler, [last]: ignore }).drain();
+      await new Runner({}, { [queue]: handler, [last]: ignore }).drain({ skipWaits: true });
 
       const toJob = ['request', `send ${queue}`, `process ${queue}`];
       const steps = named(`step ${queue}`);

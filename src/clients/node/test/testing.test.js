@@ -70,6 +70,16 @@ runTests(
       assert.equal(error.message.split('held back by ')[1], `rate_limit of queue "${queue}"`);
     },
 
+    async 'drain skips waits only if it is asked by name'(queue) {
+      const runner = new Runner({}, { [queue]: write });
+      await push(db, queue, 1, { delay: '30 days' });
+      await assert.rejects(runner.drain({ events: { a: 1 } }), /need skipWaits/);
+      await assert.rejects(runner.drain({ replay: true }), /need skipWaits/);
+      await assert.rejects(runner.drain({ skipWaits: 'no' }), /must be true or false/);
+      await runner.drain();
+      assert.equal(await stat(queue, 'acked, delayed'), '0 1');
+    },
+
     async 'drain can be repeated, and has a time limit'(queue) {
       const runner = new Runner(
         {},
@@ -78,7 +88,7 @@ runTests(
       );
       for (const n of [1, 2]) {
         await push(db, queue, n, { delay: '1 h' });
-        await runner.drain({ timeout: null });
+        await runner.drain({ skipWaits: true, timeout: null });
         assert.deepEqual(await written(queue), range(n));
       }
       await push(db, queue, 0);

@@ -7,13 +7,14 @@ import json
 from typing import Any, Callable
 
 from .call.handling import JobClasses
+from .call.state import Drain
 from .job import AsyncBatch, AsyncJob
 from .rehearsal.rehearsal import made_up_row
 from .rules.queues import T, TypedQueue, name_and_dumps
 from .run.coroutines import Coroutines
 from .run.signals import SIGNAL_DELAY
-from .runner import Events, RunnerBase
-from .time.durations import Duration, as_seconds
+from .runner import Events, RunnerBase, checked_drain
+from .time.durations import Duration
 
 
 class AsyncRunner(RunnerBase):
@@ -33,11 +34,12 @@ class AsyncRunner(RunnerBase):
         self,
         timeout: Duration | None = "30 s",
         *,
+        skip_waits: bool = False,
         events: Events | None = None,
         replay: bool = False,
     ) -> None:
         """See Runner.drain."""
-        await self._run_to_end(as_seconds("timeout", timeout), events or {}, replay)
+        await self._run_to_end(checked_drain(timeout, skip_waits, events, replay))
 
     async def run_job(
         self,
@@ -63,11 +65,9 @@ class AsyncRunner(RunnerBase):
             self._rehearsal(db, events, replay).run(queue, row, is_last_attempt)
         )
 
-    async def _run_to_end(
-        self, drain_timeout: float | None, events: Events | None = None, replay: bool = False
-    ) -> None:
+    async def _run_to_end(self, drain: Drain | None) -> None:
         """Start a run, wait for its end, and raise the error that has stopped it, if any."""
-        run = self._start_run(drain_timeout, events, replay)
+        run = self._start_run(drain)
         assert isinstance(run.slots, Coroutines)
         finished = asyncio.wrap_future(run.finished)
         try:

@@ -188,7 +188,7 @@ class TestEndings(libraries.Db):
         with psycopg.connect() as db:
             runner.run_job(db, self.queue, 1, attempt=2, events={"b": 2}, replay=True)
         self.push(1)
-        runner.drain(events={"b": 2}, replay=True)
+        runner.drain(skip_waits=True, events={"b": 2}, replay=True)
         assert seen == [(None, None, ("b", 2))] * 2
 
     def repeats(self):
@@ -226,7 +226,7 @@ class TestEndings(libraries.Db):
                 await job.wait_for("a", wait_name=name)
 
         job_id = push(_db, self.queue, 1)
-        asyncio.run(AsyncRunner("", {self.queue: handle}).drain(events={"a": 1}))
+        asyncio.run(AsyncRunner("", {self.queue: handle}).drain(skip_waits=True, events={"a": 1}))
         (warning,) = self.repeats()
         assert f"{job_id} in queue" in warning and "'second' has returned the event 'a'" in warning
 
@@ -236,7 +236,7 @@ class TestEndings(libraries.Db):
                 job.wait_for("a", "0 s", wait_name=job.payload)
 
         self.push("{a}", "twice", 7)
-        Runner("", {self.queue: handle}).drain()
+        Runner("", {self.queue: handle}).drain(skip_waits=True)
         reasons = self.dead(3)
         assert "must not begin" in reasons['"{a}"']
         assert "came twice; a job gets only one event of each name" in reasons['"twice"']

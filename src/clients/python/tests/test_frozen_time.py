@@ -22,7 +22,9 @@ class Frozen:
             self.skipTest("needs freezegun or time-machine")
 
     def drain(self, runner, timeout):
-        runner.drain(timeout) if self.kind is Runner else asyncio.run(runner.drain(timeout))
+        runner.drain(timeout, skip_waits=True) if self.kind is Runner else asyncio.run(
+            runner.drain(timeout, skip_waits=True)
+        )
 
     def test_drain_ends_when_all_is_done(self):
         async def handle(job):

@@ -106,7 +106,9 @@ class Plain(Guarded):
             await self.execute(job, INSERT, job.payload)
 
         def drain(timeout):
-            runner.drain(timeout) if self.kind is Runner else asyncio.run(runner.drain(timeout))
+            runner.drain(timeout, skip_waits=True) if self.kind is Runner else asyncio.run(
+                runner.drain(timeout, skip_waits=True)
+            )
 
         runner = self.runner(handle)
         for n in 1, 2:

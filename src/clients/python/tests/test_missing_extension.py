@@ -38,7 +38,9 @@ class Each:
         assert "EXTENSION qlog_jobs" in self.logged()
 
         libraries.install_jobs()
-        draining = self.handled_by(handle, **options).drain()  # This skips the delay.
+        draining = self.handled_by(handle, **options).drain(
+            skip_waits=True
+        )  # This skips the delay.
         if draining is not None:
             asyncio.run(draining)
         assert (attempts, self.done()) == ({1}, [1] * len(uses))

@@ -135,7 +135,7 @@ class RolesTest(RunnerTest):
         return self.queue
 
     def drain(self, runner):
-        draining = runner.drain(f"{PATIENCE} s")
+        draining = runner.drain(f"{PATIENCE} s", skip_waits=True)
         if draining is not None:
             asyncio.run(draining)
 

@@ -683,7 +683,7 @@ class Rules(Each):
                 await self.do(job.wait_for("never"))
 
         self.push(1, 2)
-        drained = self.handled_by(handle).drain(events={"given": 4})
+        drained = self.handled_by(handle).drain(skip_waits=True, events={"given": 4})
         if drained is not None:
             asyncio.run(drained)
         assert (self.done(), self.stat("acked, nacked, delayed")) == ([4, 4], (1, 0, 1))
@@ -699,7 +699,7 @@ class Rules(Each):
 
         with psycopg.connect() as sender:
             job_send(sender, self.queue, self.push_one(), "late", 7)
-            drained = self.handled_by(handle).drain()
+            drained = self.handled_by(handle).drain(skip_waits=True)
             if drained is not None:
                 asyncio.run(drained)
         assert self.done() == [7]
@@ -718,7 +718,7 @@ class Rules(Each):
         ):
             self.new_queue(**options)
             self.push(1, 2, 3, 4, partitions=[key, key, "b", "b"])
-            drained = self.handled_by(handle).drain(timeout="10 s")
+            drained = self.handled_by(handle).drain(timeout="10 s", skip_waits=True)
             if drained is not None:
                 asyncio.run(drained)
             assert (self.done(), self.stat("delayed")) == (done, (1,))

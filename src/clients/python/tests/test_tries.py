@@ -289,7 +289,7 @@ class Rules(Each):
         runner, options = self.handled_by(handle), {"events": {"b": 2, "a": 1}, "replay": replay}
         if helper == "drain":
             self.push(1)
-            self.finish(runner.drain(**options))
+            self.finish(runner.drain(skip_waits=True, **options))
         else:
             self.rehearse(runner, **options)
         assert (tops, results, self.done()) == ([1] * (4 if replay else 1), [(("b", 2), None)], [1])
@@ -330,7 +330,7 @@ class TestDb(Rules, libraries.Db):
             await self.step(job, "ship", self.failing(job, ValueError()), backoff="1 day")
 
         job_id = self.push_one()
-        self.handled_by(handle, step_retries=2).drain()
+        self.handled_by(handle, step_retries=2).drain(skip_waits=True)
         assert self.history(job_id) == [("ship", "dead", 3)]
 
     def test_run_job_ends_retries_without_a_limit(self):

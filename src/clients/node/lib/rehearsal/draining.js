@@ -1,4 +1,4 @@
-// For an application's test: making all messages of a run due, until its queues are empty.
+// The end of drain(), which comes when no job is due. For a test, it makes all jobs due.
 'use strict';
 
 const { OwnStatements } = require('../db/own_statements');
@@ -15,21 +15,38 @@ const MAKE_DUE = `
   WHERE queue = ANY ($1) AND state IN ('delayed', 'retrying') AND visible_at > now()
     AND (consumer_group = $2 OR position IS NULL) AND message_id <> ALL ($3)
   RETURNING ${GUARD_OFF}`;
-// A job of $3 whose wait has met a sender's transaction is back within a second, and must run.
-const WAITS_FOR_EVER = "message_id = ANY ($3) AND state = 'delayed' AND visible_at > now() + '1 s'";
-// The jobs behind a waiting one in its key cannot run either, if the queue keeps that key in order.
+
+/**
+ * The keys whose later jobs cannot run, because the queue keeps them in order behind a waiting one.
+ * @param {string} waits The condition for that job.
+ */
+const heldUpKeys = (waits) => `
+  SELECT queue, partition FROM qlog.qlog_messages JOIN qlog.qlog_queues USING (queue)
+  WHERE queue = ANY ($1) AND consumer_group = $2 AND ${waits}
+    AND CASE WHEN partition = '' THEN options ->> 'ordered' = 'true'
+             ELSE coalesce(options ->> 'partition_concurrency', '0') = '0' END`;
+
+// A job that has met a conflict, or whose wait has met its sender, is back within a second.
+const IS_FAR = "visible_at > now() + '1 s'";
+const WAITS_FOR_EVER = `message_id = ANY ($3) AND state = 'delayed' AND ${IS_FAR}`;
 const UNFINISHED = `
   SELECT FROM qlog.qlog_messages
   WHERE queue = ANY ($1) AND consumer_group = $2 AND state <> 'dead'
     AND NOT (${WAITS_FOR_EVER})
-    AND (state <> 'ready' OR (queue, partition) NOT IN (
-      SELECT queue, partition FROM qlog.qlog_messages JOIN qlog.qlog_queues USING (queue)
-      WHERE queue = ANY ($1) AND consumer_group = $2
-        AND CASE WHEN partition = '' THEN options ->> 'ordered' = 'true'
-                 ELSE coalesce(options ->> 'partition_concurrency', '0') = '0' END
-        AND ${WAITS_FOR_EVER}))
+    AND (state <> 'ready' OR (queue, partition) NOT IN (${heldUpKeys(WAITS_FOR_EVER)}))
   LIMIT 1`;
-// drain() skips delays, but no limit. The view tells only the kind of limit that a job waits for.
+
+const IS_NOT_DUE = `state IN ('delayed', 'retrying') AND ${IS_FAR}`;
+const DUE = `
+  SELECT FROM qlog.qlog_messages
+  WHERE queue = ANY (ARRAY(SELECT queue FROM qlog.qlog_queues
+                           WHERE queue = ANY ($1) AND coalesce(paused, 'push') = 'push'))
+    AND coalesce(consumer_group, $2) = $2 AND state <> 'dead'
+    AND NOT (${IS_NOT_DUE})
+    AND (state <> 'ready' OR (queue, partition) NOT IN (${heldUpKeys(IS_NOT_DUE)}))
+  LIMIT 1`;
+
+// drain() skips no limit. The view tells only the kind of limit that a job waits for.
 const HOLDING_LIMITS = `
   SELECT DISTINCT format('%s of queue "%s"', option, queue) AS name
   FROM qlog.qlog_blocked_partitions JOIN qlog.qlog_queues USING (queue)
@@ -45,27 +62,28 @@ const SLOW_AFTER_MS = 1000; // in which no pop has brought a job
 const LIMITS_EVERY = 5; // polls
 
 /**
- * Makes the waiting messages due. Returns true if only dead letters and endless waits are left.
+ * Returns true if no job is running or due. With skipWaits, it makes the waiting jobs due first.
  * @param {Run} run
  * @param {OwnStatements} statements
  * @param {Set<string>} waiting The messages that wait for an event without a timeout.
  */
 async function drainStep({ services, popper, recorder, slots }, statements, waiting) {
-  const { settings } = services;
-  const values = [settings.queues.map(({ name }) => name), settings.group ?? '', [...waiting]];
+  const { settings, mode } = services;
+  const values = [settings.queues.map(({ name }) => name), settings.group ?? ''];
+  if (mode.skipsWaits) values.push([...waiting]);
 
   // Until a pop has succeeded (poppedAt > 0), the queues or the consumer group may not exist.
   const wasIdle = popper.poppedAt > 0 && slots.isIdle;
   const acceptedBefore = slots.accepted;
   // This pushes the follow-up jobs of flows that have ended, which must be drained too.
   await recorder.upkeep();
-  await statements.query(MAKE_DUE, values);
+  if (mode.skipsWaits) await statements.query(MAKE_DUE, values);
   // A running job may still push more, so the queues cannot count as empty while one is held.
   if (!wasIdle) return false;
 
   // If a job commits during this scan, the scan may see its ack, but not its pushes. So an empty
   // result counts only if the slots have accepted no new lease since they were idle.
-  const unfinished = await statements.query(UNFINISHED, values);
+  const unfinished = await statements.query(mode.skipsWaits ? UNFINISHED : DUE, values);
   return unfinished.length === 0 && slots.accepted === acceptedBefore;
 }
 
@@ -81,7 +99,7 @@ async function holdingLimits({ services: { settings } }, statements) {
 }
 
 /**
- * Returns when the queues hold only dead letters and endless waits, or the run stops.
+ * Returns when no job is running or due, or the run stops.
  * @param {Run} run
  * @param {Set<string>} waiting The messages that wait for an event without a timeout.
  * @param {{ limits: string }} seen Gets the limits that held jobs back at the last look.

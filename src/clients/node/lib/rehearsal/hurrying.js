@@ -56,7 +56,7 @@ function replayer(replay) {
 }
 
 /**
- * Returns the mode of drain().
+ * Returns the mode of a drain() that skips waits.
  * @param {Events} events
  * @param {Set<string>} waiting Gets the jobs whose last call has ended in a wait without a timeout.
  * @param {boolean} replay

@@ -25,5 +25,5 @@ export const runner = new Runner<{ orders: number; inline: number }>(
   },
 );
 defineQueue<number>('orders').handler(order, options);
-runner.drain({ replay: true });
+runner.drain({ skipWaits: true, replay: true });
 jobHistory(new Pool(), 'orders', 'id').then(([{ state, tries }]) => state === 'failed' && tries);

@@ -10,6 +10,7 @@ import psycopg
 from django.core.exceptions import ImproperlyConfigured
 from django.tasks import task_backends
 
+from ..call.state import Drain
 from ..orm.django import Django, writing_without_ack
 from ..rules.settings import Handler
 from ..runner import Runner
@@ -49,17 +50,17 @@ class TaskRunner(Runner):
 
     def run_until_empty(self) -> None:
         """Work until no task is due, running or to be retried. This skips no wait."""
-        self._run_to_end(math.inf)
+        self._run_to_end(Drain(math.inf, awaits_retries=True))
 
-    def drain(self, *arguments: Any, **options: Any) -> None:
+    def drain(self, *arguments: Any, skip_waits: bool = False, **options: Any) -> None:
         if has_uncommitted_tasks(self._backend, self._runner_settings.queues):
             raise RuntimeError(
                 "drain() cannot run tasks whose transaction is still open, as in a TestCase; "
                 "use a TransactionTestCase"
             )
-        self._tasks.expects_deploys = False
+        self._tasks.expects_deploys = not skip_waits
         try:
-            super().drain(*arguments, **options)
+            super().drain(*arguments, skip_waits=skip_waits, **options)
         finally:
             self._tasks.expects_deploys = True
 

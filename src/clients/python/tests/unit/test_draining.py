@@ -1,15 +1,30 @@
-"""How often drain() asks the server."""
+"""The options of drain(), and how often it asks the server."""
 
 from __future__ import annotations
 
+import math
 from unittest import mock
 
+import pytest
+
+from qlog_pg import Runner
+from qlog_pg.call.state import Drain
 from qlog_pg.run import draining
+
+
+def test_waits_are_skipped_only_by_name() -> None:
+    runner = Runner("", {"q": print})
+    with pytest.raises(ValueError, match="need skip_waits"):
+        runner.drain(events={"a": 1})
+    with pytest.raises(ValueError, match="need skip_waits"):
+        runner.drain(replay=True)
+    with pytest.raises(TypeError, match="skip_waits must be True or False"):
+        runner.drain(skip_waits="no")  # type: ignore[arg-type]
 
 
 def test_polls_slow_down_a_second_after_the_last_call() -> None:
     pauses: list[float] = []
-    state = mock.Mock(given_events=None)
+    state = mock.Mock()
     state.backlog.last_call_ended_at = 0
 
     def wait(seconds: float) -> bool:
@@ -25,6 +40,6 @@ def test_polls_slow_down_a_second_after_the_last_call() -> None:
         OwnStatements=mock.Mock(),
         _is_all_done=lambda *_: False,
     ):
-        draining.drain(state, mock.Mock())
+        draining.wait_until_drained(state, Drain(math.inf), mock.Mock())
     assert set(pauses[:50] + pauses[100:150]) == {0.02}
     assert set(pauses[51:100] + pauses[151:]) == {0.25}

@@ -40,7 +40,7 @@ def ended(result):
 
 
 def drain(*results, **options):
-    runner(**options).drain(f"{PATIENCE} s")
+    runner(**options).drain(f"{PATIENCE} s", skip_waits=True)
     for result in results:
         result.refresh()
 

@@ -20,7 +20,7 @@ from .tasks import return_model, write, write_async
 
 
 def worked_off(result):
-    runner().drain("3 min")
+    runner().drain("3 min", skip_waits=True)
     result.refresh()
     return result
 
@@ -82,7 +82,7 @@ class Tasks(TransactionTestCase):
         self.assertRaises(InvalidTask, write.using, priority=1)
         self.assertRaisesRegex(ValueError, "at most", write.enqueue, "x" * 2 ** 20)
         ids = [push(connection, "default", payload) for payload in ({"task": "shop.tasks.undeclared"}, {"task": "this.s"}, 1)]
-        runner().drain("3 min")
+        runner().drain("3 min", skip_waits=True)
         found = [job_status(connection, "default", each) for each in ids]
         self.assertEqual([(each.state, each.attempt) for each in found], [("dead", 1)] * 3)
         self.assertIn("not a declared task", found[0].error)
