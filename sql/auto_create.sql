@@ -15,6 +15,27 @@ SELECT outcome($$SELECT queue_transaction('[{"op": "push", "queue": "auto off", 
 SELECT outcome($$SELECT queue_push('auto', '3', 'another')$$);
 RESET qlog.auto_create;
 
+-- queue_declare gives a push the options of a missing queue, and leaves an existing one alone.
+BEGIN;
+SELECT queue_push(queue_declare('auto declared', '{"rate_limit": 1}'), '1') IS NOT NULL AS pushed;
+ROLLBACK;
+SELECT queue_declare('auto declared', '{"rate_limit": 2}'), queue_declare('auto', '{"?": 1}'), queue_declare('auto off', NULL);
+SELECT queue, options FROM qlog_queues WHERE queue IN ('auto', 'auto declared', 'auto off') ORDER BY 1;
+BEGIN;
+SELECT queue_drop('auto declared');
+SELECT queue_push(queue_declare('auto declared', '{"rate_limit": 3}'), '1') IS NOT NULL AS pushed;
+COMMIT;
+SELECT options, (SELECT count(*) FROM queue_peek(queue)) FROM qlog_queues WHERE queue = 'auto declared';
+SELECT left(outcome($$SELECT queue_declare('auto off', '{"?": 1}')$$), 5), left(outcome($$SELECT queue_declare(NULL, '{}')$$), 5);
+
+-- It creates nothing that the push could not create.
+SET qlog.auto_create = off;
+SELECT outcome($$SELECT queue_push(queue_declare('auto off', '{}'), '1')$$);
+RESET qlog.auto_create;
+SET ROLE pg_monitor;
+SELECT queue_declare('auto off', '{}');
+RESET ROLE;
+
 -- Only a push makes a queue.
 SELECT outcome($$SELECT queue_pop('auto off')$$);
 SELECT outcome($$SELECT queue_peek('auto off')$$);

@@ -16,6 +16,7 @@ SELECT lease_id, message_id FROM queue_pop('every', 1, partition => '') \gset
 
 CREATE TABLE calls AS SELECT * FROM (VALUES
 	('push', 'queue_push', 'SELECT queue_push(''every'', ''1''), queue_push(''every'', ''1''::json), queue_push(''every'', ''1''::jsonb), queue_push(''every'', ''1''::bytea)'),
+	('push', 'queue_declare', 'SELECT queue_push(queue_declare(''every'', ''{}''), ''1'')'),
 	('push', 'queue_push_batch', 'SELECT queue_push_batch(''every'', ARRAY[''1''])'),
 	('push', 'queue_push_batch_bytea', 'SELECT queue_push_batch_bytea(''every'', ARRAY[''1''::bytea])'),
 	('push', 'queue_push_1_1', 'SELECT queue_push_1_1(''every'', ''1'', on_duplicate => ''replace'')'),

@@ -140,6 +140,23 @@ RETURN queue_release(lease_id, message_ids, (CASE WHEN pg_catalog.lower(delay) O
 COMMENT ON FUNCTION queue_release(bigint, uuid[], text) IS
 'Overload: converts its arguments and calls queue_release, which needs the privilege EXECUTE too.';
 
+-- A split queue comes from queue_create, and a push to it must not need all of its nodes.
+
+CREATE FUNCTION qlog_router.queue_declare(int[], text, jsonb) RETURNS SETOF text LANGUAGE plproxy ROWS 10
+AS $$ CLUSTER 'qlog'; RUN ON pg_catalog.unnest($1); SELECT * FROM queue_declare($2, $3); $$;
+CREATE FUNCTION queue_declare(queue text, options jsonb) RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+DECLARE
+	nodes int[] := qlog_router.nodes_of(queue);
+BEGIN
+	IF options IS NOT NULL AND cardinality(nodes) = 1 THEN
+		PERFORM qlog_router.queue_declare(nodes, queue, options);
+	END IF;
+	RETURN queue;
+END $$;
+COMMENT ON FUNCTION queue_declare(text, jsonb) IS
+'Calls the function of qlog with this name on the node of the queue.
+For a split queue it only returns the name.';
+
 -- A node decides what an omitted only_group or start_at means.
 
 CREATE OR REPLACE FUNCTION queue_redrive_1_1(queue text, consumer_group text DEFAULT NULL, batch int DEFAULT NULL, message_ids uuid[] DEFAULT NULL,

@@ -68,6 +68,12 @@ extern bool qlog_queue_by_id(uint64 id, QlogQueue *queue);
  */
 extern void qlog_queue_for_push(QlogName name, QlogQueue *queue);
 
+/* Is the queue missing, and would a push by the current role create it? */
+extern bool qlog_queue_would_be_created(QlogName name);
+
+/* Create such a queue as a push would, but with these options. */
+extern void qlog_queue_create_for_push(QlogName name, const QcOptions *options);
+
 /* Like qlog_acl_sees, given fields copied from the state. The ACL is looked up if needed. */
 extern bool qlog_queue_seen(uint64 id, Oid owner, uint8 flags);
 

@@ -1,8 +1,9 @@
 /*
  * queue.c
- *		queue_create, queue_drop, qlog_version.
+ *		queue_create, queue_declare, queue_drop, qlog_version.
  *
- * Creation and drop take effect at COMMIT, with the transaction's table changes.
+ * Creation and drop take effect at COMMIT, with the transaction's table changes. Only queue_declare
+ * creates at once, as a push does.
  */
 #include "postgres.h"
 
@@ -30,6 +31,7 @@ enum
 };
 
 PG_FUNCTION_INFO_V1(queue_create);
+PG_FUNCTION_INFO_V1(queue_declare);
 PG_FUNCTION_INFO_V1(queue_drop);
 PG_FUNCTION_INFO_V1(qlog_version);
 
@@ -66,6 +68,30 @@ queue_create(PG_FUNCTION_ARGS)
 	if (options.set != 0 && qlog_queue_find(name, &queue))
 		qlog_options_warn_of_ignored(name, &options, &queue.options);
 	PG_RETURN_BOOL(false);
+}
+
+/*
+ * Return the queue's name, for a push. If that push would create the queue, create it first with
+ * these options. Each push of a typed queue calls this, so it must be cheap if the queue exists.
+ */
+Datum
+queue_declare(PG_FUNCTION_ARGS)
+{
+	QlogName	name;
+
+	qlog_enter("queue_declare()");
+	qlog_require(fcinfo, ARG_QUEUE, "queue");
+	name = qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
+	if (!PG_ARGISNULL(ARG_OPTIONS) && qlog_queue_would_be_created(name))
+	{
+		QcOptions	options;
+
+		qc_options_default(&options);
+		qlog_options_parse(PG_GETARG_JSONB_P(ARG_OPTIONS), &options);
+		qlog_options_warn_of_surprises(NULL, &options);
+		qlog_queue_create_for_push(name, &options);
+	}
+	PG_RETURN_DATUM(PG_GETARG_DATUM(ARG_QUEUE));
 }
 
 /* Find a queue and check its ownership. A missing queue is an error unless if_exists is set. */

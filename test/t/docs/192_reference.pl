@@ -32,7 +32,7 @@ page_sql_ok($node, 'shop', $_, 'app') foreach @pages_of_jobs, @pages;
 
 # The values of the required arguments, by name or else by type. An optional argument gets its printed default.
 my %value = (
-	queue => q{'q'}, role => q{'app'}, privilege => q{'pop'}, function => q{'md5(text)'}, option => q{'lease'}, value => q{'1 h'}, operations => q{'[]'},
+	queue => q{'q'}, role => q{'app'}, privilege => q{'pop'}, function => q{'md5(text)'}, option => q{'lease'}, value => q{'1 h'}, operations => q{'[]'}, jsonb => q{'{}'},
 	payloads => q{'[]'}, ledger => 'NULL', message => q{(select m from qlog.queue_export('q') m limit 1)},
 	text => q{'other'}, json => q{'1'}, bigint => '1', uuid => 'gen_random_uuid()', timestamptz => 'now()', regrole => q{'app'},
 	'json[]' => q{'{1}'}, 'bytea[]' => q{'{1}'}, 'bigint[]' => q{'{}'}, 'uuid[]' => q{'{}'}, 'text[]' => q{'{1}'}, interval => q{'1 ms'});

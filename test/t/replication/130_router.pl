@@ -64,6 +64,8 @@ is_deeply(comparable(split /\n/, $router->sql($signatures)),
 gives("select qlog_router.nodes_of('c'), qlog_router.nodes_of('e')", '{0}|{1}', 'names hash to fixed nodes');
 gives(q{select queue_create('c'), queue_create('e', '{"retry_delay": "0"}'), queue_create('e', if_not_exists => true)}, 't|t|f', 'create');
 is(on_nodes('select queue from qlog_queues'), 'c/e', 'each queue is on its own node only');
+gives(q{select queue_declare('declared', '{"retry_limit": 7}'); select options ->> 'retry_limit' from qlog_queues where queue = 'declared';
+	select queue_drop('declared')}, "declared\n7\nt", 'a declared queue is created on its node');
 gives(q{
 	select queue_push('e', '{"é":  1}', headers => '{"h": 1}', dedup_id => 'x') as id \gset
 	select queue_push('e', '2'::json), queue_push('e', '3'::jsonb), queue_push('e', '\x00ff'::bytea) \gset

@@ -7,10 +7,11 @@ const { watching } = require('./db/watching');
 const { selectRows } = require('./orm/caller');
 const { poll } = require('./orm/polling');
 const { keyText } = require('./rules/keys');
-const { nameOf } = require('./rules/queues');
+const { declaredOptions, nameOf } = require('./rules/queues');
 const { checkLargeIntegers, refuseUnknown } = require('./rules/settings');
 const { toInterval } = require('./time/durations');
 
+const DECLARE = 'SELECT qlog.queue_declare($1::text, $2::text::jsonb)';
 const OPEN = `
   qlog_jobs.flow_open(
     $1::text, $2::text::json, $3::text, nullif($4::text, ''), $5::text::interval)`;
@@ -77,6 +78,9 @@ const flowOpen = async (db, queue, payload, options = {}) => {
     keyText(partition ?? ''),
     toInterval('keep', keep),
   ];
+
+  const declared = declaredOptions(queue);
+  if (declared !== null) await selectRows(db, DECLARE, [nameOf(queue), declared]);
 
   // Most flows need no call of flow_set().
   const hasExtras = deadline != null || headers != null;

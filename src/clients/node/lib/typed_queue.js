@@ -17,18 +17,20 @@ const defineQueue = (given, { payload: parser, options = {}, ...unknown } = {}) 
     queue: name,
     handling: { payload: parser, create: options, ...own, handler },
   });
-  return {
+  /** @type {import('..').Queue<any>} */
+  const queue = {
     name,
     options,
-    push: (db, payload, pushOptions) => push(db, name, payload, pushOptions),
-    pushBatch: (db, payloads, pushOptions) => pushBatch(db, name, payloads, pushOptions),
-    schedule: (schedule) => ({ ...schedule, queue: name }),
+    push: (db, payload, pushOptions) => push(db, queue, payload, pushOptions),
+    pushBatch: (db, payloads, pushOptions) => pushBatch(db, queue, payloads, pushOptions),
+    schedule: (schedule) => ({ ...schedule, queue }),
     handler: bind,
     batchHandler(handler, own) {
       checkCount('batch', own?.batch);
       return bind(handler, own);
     },
   };
+  return queue;
 };
 
 module.exports = { defineQueue };

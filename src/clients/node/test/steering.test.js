@@ -336,11 +336,45 @@ runTests({
     await qlog.assertPushed(db, '4711', { messageId });
   },
 
+  async 'each kind of push creates a defined queue with its options'(name) {
+    await needJobs();
+    const producer = new qlog.Producer({});
+    const uses = [
+      (queue) => queue.push(db, 1),
+      (queue) => push(db, queue, Buffer.from('1'), { dedupId: 'a', onDuplicate: 'replace' }),
+      (queue) => queue.pushBatch(db, [1, 2]),
+      (queue) => producer.push(queue, 1),
+      (queue) => Promise.all([name, queue, name, queue].map((each) => producer.push(each, 1))),
+      (queue) => qlog.flowOpen(db, queue, 0),
+      async (queue) => {
+        await db.query('BEGIN');
+        await queue.push(db, 1, { flow: await qlog.flowOpen(db, name, 0) });
+        await db.query('ROLLBACK');
+        await queue.push(db, 2);
+      },
+      (queue) => {
+        const schedules = [queue.schedule({ name: 's', cron: '* * * * * *', payload: 1 })];
+        const messages = () => sql('SELECT FROM qlog.qlog_messages WHERE queue = $1', queue.name);
+        return running({}, { schedules }, () => until(async () => (await messages()).length));
+      },
+    ];
+    try {
+      for (const [n, use] of uses.entries()) {
+        for (const rateLimit of [1, 2]) {
+          await use(defineQueue(`${name} ${n}`, { options: { rateLimit, delay: null } }));
+          assert.deepEqual(await column('options', `${name} ${n}`), { rate_limit: 1 });
+        }
+      }
+    } finally {
+      await producer.close();
+    }
+  },
+
   async 'a runner warns until the declared options are set'(queue) {
     const limits = { maxBytes: '10 MB', retention: 'none', dedupWindow: 'off' };
     const options = { lease: '2 min', ordered: true, dedupUntil: 'window', ...limits };
     const numbers = defineQueue(`${queue} new`, { options });
-    await numbers.push(db, 1);
+    await push(db, numbers.name, 1);
     const logged = [];
     const log = (text, error) => logged.push(/ensureQueue.*declared (.*)/.exec(text + error)?.[1]);
     const runner = new Runner({}, [numbers.handler(ignore)], { log });

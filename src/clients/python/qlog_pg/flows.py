@@ -15,7 +15,7 @@ from .call import watching
 from .db.extension import FIND_JOBS
 from .orm.caller import blocking, fetch_async, fetch_truth
 from .orm.polling import poll
-from .producer import Key, key_text
+from .producer import Key, declare, key_text
 from .rules.queues import T, TypedQueue, name_and_dumps, strict_dumps
 from .time.durations import Duration, as_text
 
@@ -90,7 +90,7 @@ async def flow_open_async(
     A flow is a set of jobs, its members, which are pushed with flow=<id>. The follow-up is the
     message with this queue and payload, which is pushed when all members have ended.
     """
-    queue, dumps = name_and_dumps(queue, dumps)
+    name, dumps = name_and_dumps(queue, dumps)
     headers_text = None if headers is None else dumps(dict(headers))
 
     # These are the parameters of flow_set(). The follow-up continues the caller's trace.
@@ -100,12 +100,14 @@ async def flow_open_async(
         "headers": watching.with_trace(headers_text, watching.watcher.trace_headers()),
     }
     values = {
-        "queue": queue,
+        "queue": name,
         "payload": dumps(payload),
         "on_failure": on_failure,
         "partition": key_text(partition),
         "keep": as_text("keep", keep),
     }
+
+    await declare(db, queue)
 
     # Most flows need no call of flow_set().
     call = _OPEN

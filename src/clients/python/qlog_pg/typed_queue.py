@@ -26,7 +26,7 @@ class Queue(TypedQueue[T]):
         """Describe the queue. This does not connect.
 
         payload: makes job.payload, as in Handler. Without it, nothing is checked at run time.
-        options: those with which a runner creates the queue, if it is missing.
+        options: those with which a runner or a push creates the queue, if it is missing.
         """
         encode_queue_options(options)  # This refuses a value of the wrong type.
         self.name = name

@@ -270,10 +270,56 @@ def test_each_function_takes_a_typed_queue(library):
     assert asyncio.run(async_runner.run_job(None, orders, Order(4))) == Order(4)
 
 
+def test_each_kind_of_push_creates_a_typed_queue_with_its_options():
+    def in_a_flow(queue):
+        with _db.transaction():
+            queue.push(_db, 1, flow=qlog_pg.flow_open(_db, new_name(), 0))
+
+    def after_a_flow(queue):
+        with _db.transaction():
+            qlog_pg.flow_open(_db, queue, 0)
+
+    def after_a_rollback(queue):
+        with _db.transaction(force_rollback=True):
+            queue.push(_db, 1)
+        queue.push(_db, 2)
+
+    def as_a_tick(queue):
+        runner = Runner("", {}, schedules=[queue.schedule("s", "* * * * * *", 1)])
+        with ThreadPoolExecutor() as threads:
+            threads.submit(runner.run)
+            try:
+                until(lambda: sql("SELECT 1 FROM qlog.qlog_messages WHERE queue = %s", queue.name))
+            finally:
+                runner.stop()
+
+    async def in_a_group(queue):
+        async with qlog_pg.AsyncProducer("") as producer:
+            await asyncio.gather(*[producer.push(each, 1) for each in (new_name(), queue) * 3])
+
+    with qlog_pg.Producer("") as producer:
+        for use in (
+            lambda queue: queue.push(_db, 1),
+            lambda queue: push(_db, queue, b"1", dedup_id="a", on_duplicate="replace"),
+            lambda queue: queue.push_batch(_db, [1, 2]),
+            lambda queue: producer.push(queue, 1),
+            lambda queue: asyncio.run(in_a_group(queue)),
+            in_a_flow,
+            after_a_flow,
+            after_a_rollback,
+            as_a_tick,
+        ):
+            queue = Queue(new_name(), rate_limit=1, delay=None)
+            use(queue)
+            assert options_of(queue.name) == {"rate_limit": 1}
+            use(Queue(queue.name, rate_limit=2))
+            assert options_of(queue.name) == {"rate_limit": 1}
+
+
 def test_a_runner_warns_until_the_declared_options_are_set(caplog):
     limits = {"max_bytes": "10 MB", "retention": "none", "dedup_window": "off"}
     orders = Queue(new_name(), lease="2 min", ordered="yes", dedup_until="DONE", **limits)
-    orders.push(_db, 1)
+    push(_db, orders.name, 1)
     runner = Runner("", [orders.handler(lambda job: None)])
     runner.drain()
     ensure_queue(_db, orders, lease="3 min")

@@ -1,6 +1,8 @@
 // The argument `queue` of a function, which is a name or a typed queue.
 'use strict';
 
+const { toQueueOptions, withoutDefaults } = require('./queue_options');
+
 /**
  * @param {any} queue
  * @returns {queue is import('../..').Queue<any>}
@@ -27,4 +29,14 @@ function nameOf(queue) {
   throw new TypeError('a queue must be a name or come from defineQueue(), not any other object');
 }
 
-module.exports = { isTypedQueue, nameOf };
+/**
+ * Returns the JSON for queue_declare(), or null if a push needs no such call.
+ * @param {unknown} queue
+ */
+function declaredOptions(queue) {
+  if (!isTypedQueue(queue)) return null;
+  const options = JSON.stringify(withoutDefaults(toQueueOptions(queue.options)));
+  return options === '{}' ? null : options;
+}
+
+module.exports = { declaredOptions, isTypedQueue, nameOf };

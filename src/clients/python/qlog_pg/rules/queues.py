@@ -6,7 +6,7 @@ import dataclasses
 import json
 from typing import Any, Callable, Generic, TypeVar
 
-from .settings import QueueOption
+from .settings import QueueOption, new_queue_options
 
 T = TypeVar("T")
 
@@ -42,6 +42,13 @@ def typed_dumps(payload: Any) -> str:
 
 def name_of(queue: str | TypedQueue[Any]) -> str:
     return queue.name if isinstance(queue, TypedQueue) else queue
+
+
+def declared_options(queue: str | TypedQueue[Any]) -> str | None:
+    """Return the JSON for queue_declare(), or None if a push needs no such call."""
+    if isinstance(queue, TypedQueue) and queue.options:
+        return new_queue_options(queue.options)
+    return None
 
 
 def name_and_dumps(
