@@ -79,7 +79,11 @@ due_advance(QlogSchedule *schedule, TimestampTz now)
 
 	/* Of the ticks that have come, all but the latest are missed. */
 	if (tick <= now)
-		qlog_schedule_miss(schedule, qlog_timetable_skip(&timetable, &tick, now));
+	{
+		TimestampTz first = tick;
+
+		qlog_schedule_miss(schedule, first, qlog_timetable_skip(&timetable, &tick, now), "A later tick has come, and only the latest is pushed.");
+	}
 
 	/*
 	 * Miss the latest tick too if it is older than catch_up. A tick is always pushed a little
@@ -87,7 +91,7 @@ due_advance(QlogSchedule *schedule, TimestampTz now)
 	 */
 	if (now - tick > Max(catch_up, USECS_PER_SEC))
 	{
-		qlog_schedule_miss(schedule, 1);
+		qlog_schedule_miss(schedule, tick, 1, "The tick is older than the schedule's catch_up.");
 		tick = qlog_timetable_after(&timetable, tick);
 	}
 
@@ -114,7 +118,7 @@ due_advance(QlogSchedule *schedule, TimestampTz now)
 		qlog_tick_check(schedule);
 	}
 	else if (DatumGetBool(values[QLOG_SCHEDULE_SKIP_UNFINISHED]) && qlog_tick_is_unfinished(schedule, &queue))
-		qlog_schedule_miss(schedule, 1);
+		qlog_schedule_miss(schedule, tick, 1, "The schedule has skip_unfinished, and its last tick is unfinished.");
 	else
 		qlog_tick_push(schedule, tick);
 	qlog_stop_acting(caller);

@@ -9,6 +9,7 @@
 
 #include "utils/builtins.h"
 #include "utils/json.h"
+#include "utils/timestamp.h"
 #include "utils/uuid.h"
 
 #include "pg/base/compat.h"
@@ -86,10 +87,23 @@ qlog_schedule_update_state(const QlogSchedule *schedule)
 	(void) qlog_tasks_query(&update_state, schedule->values, schedule->nulls);
 }
 
-/* Add to the count of missed ticks in *schedule. The caller writes the row. */
+/*
+ * Add to the count of missed ticks in *schedule, and tell the server's log. `first` is the earliest
+ * of them, and `why` a sentence. The caller writes the row.
+ */
 void
-qlog_schedule_miss(QlogSchedule *schedule, int64 ticks)
+qlog_schedule_miss(QlogSchedule *schedule, TimestampTz first, int64 ticks, const char *why)
 {
+	if (ticks == 0)
+		return;
+	ereport(LOG,
+			(errmsg_plural("schedule \"%s\" of queue \"%s\" skips %lld tick, of %s",
+						   "schedule \"%s\" of queue \"%s\" skips %lld ticks, from %s on", ticks,
+						   TextDatumGetCString(schedule->values[QLOG_SCHEDULE_NAME]),
+						   TextDatumGetCString(schedule->values[QLOG_SCHEDULE_QUEUE]), (long long) ticks, timestamptz_to_str(first)),
+			 errdetail_internal("%s", why),
+			 errhint("schedule_run() pushes a tick now."),
+			 errhidestmt(true)));
 	qlog_schedule_put(schedule, QLOG_SCHEDULE_MISSED, Int64GetDatum(DatumGetInt64(schedule->values[QLOG_SCHEDULE_MISSED]) + ticks));
 }
 

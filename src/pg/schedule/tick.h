@@ -59,8 +59,8 @@ extern bool qlog_schedule_insert(const QlogSchedule *schedule);
 extern void qlog_schedule_update(const QlogSchedule *schedule);
 extern void qlog_schedule_update_state(const QlogSchedule *schedule);
 
-/* Add to the count of missed ticks. */
-extern void qlog_schedule_miss(QlogSchedule *schedule, int64 ticks);
+/* Add to the count of missed ticks, and log them with the earliest and the reason. */
+extern void qlog_schedule_miss(QlogSchedule *schedule, TimestampTz first, int64 ticks, const char *why);
 
 /* Raise the error that a push would raise for the schedule's partition, payload or headers. */
 extern void qlog_tick_check(const QlogSchedule *schedule);

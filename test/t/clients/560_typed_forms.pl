@@ -94,7 +94,7 @@ my @hours = map { (gmtime(time - 3600 * $_))[2] } 0 .. 4;
 my %edits = (nothing => {}, partition => { partition => 'nightly' }, earlier => { cron => "0 $hours[4] * * *" }, later => { cron => "0 $hours[2] * * *" });
 
 $node->sql('create role app login; create role stranger; grant create on database postgres to app');
-$node->sql("set role app; select queue_create('last')");
+$node->sql(q{set role app; select queue_create('last', '{"dedup_window": "9 days"}')});
 foreach my $package (sort keys %command)
 {
 	$node->sql(qq{set role app; select queue_create('$package $_', '{"dedup_window": "9 days"}')}) foreach keys %edits;

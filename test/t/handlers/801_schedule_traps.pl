@@ -43,12 +43,16 @@ $node->sql(q{
 	call put_back('late', '100 h 30 min'); call put_back('too late', '100 h 30 min')});
 ok($node->poll_sql("select queue, pushed(queue), missed, state, last_at = next_at - interval '1 h' from qlog_schedules where queue like '%late' order by 1",
 	"late|1|99|active|t\ntoo late|0|100|active|"), 'only the latest tick is pushed, and only within catch_up');
+ok($node->log_contains(qr/schedule "s" of queue "late" skips 99 ticks, from .*\n.*only the latest is pushed/), 'the log names the earlier ticks');
+ok($node->log_contains(qr/schedule "s" of queue "too late" skips 1 tick, of .*\n.*older than the schedule's catch_up/), 'and the one that was too late');
+ok(!$node->log_contains(qr/queue "late" skips 1 tick/), 'but not the one that was pushed');
 
 note 'An edit does not fire, and loses no tick';
 $node->sql(q{begin; call put_back('late', '2 h'); select schedule_set('late', 's', '2 hours', catch_up => '1 h'); commit});
 $node->sql(q{begin; call put_back('too late', '1 h'); select schedule_set('too late', 's', '1 hour', '"new"', catch_up => '1 h'); commit});
 $node->poll_sql("select pushed('too late') = 1");
 is($node->sql("select pushed('late'), missed, next_at > now() + '1 h' from row_of('late')"), '1|101|t', 'new times count from the edit, and overdue ticks as missed');
+ok($node->log_contains(qr/queue "late" skips 2 ticks, from .*\n.*got new times/), 'which the log names');
 is($node->sql("select payload from queue_pop('too late')"), '"new"', 'a new payload goes out with the tick that was due');
 
 note 'Ticks do not pile up';
@@ -57,6 +61,7 @@ $node->poll_sql("select pushed('slow') = 1 and missed > 0 from row_of('slow')");
 my ($lease, $missed) = split /\|/, $node->sql("select lease_id, missed from queue_pop('slow'), row_of('slow')");
 $node->poll_sql("select missed > $missed + 1 from row_of('slow')");
 is($node->sql("select pushed('slow')"), 1, 'a tick is skipped while the last one waits or runs');
+ok($node->log_contains(qr/queue "slow" skips 1 tick, of .*\n.*skip_unfinished/), 'and the log says why');
 $node->sql("select queue_reject($lease)");
 $node->poll_sql("select pushed('slow') = 2");
 $node->sql("select queue_pop('slow', auto_ack => true)");

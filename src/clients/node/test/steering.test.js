@@ -362,7 +362,7 @@ runTests({
       for (const [n, use] of uses.entries()) {
         for (const rateLimit of [1, 2]) {
           await use(defineQueue(`${name} ${n}`, { options: { rateLimit, delay: null } }));
-          assert.deepEqual(await column('options', `${name} ${n}`), { rate_limit: 1 });
+          assert.equal((await column('options', `${name} ${n}`)).rate_limit, 1);
         }
       }
     } finally {

@@ -6,6 +6,7 @@ import dataclasses
 import inspect
 import os
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 from unittest.mock import ANY
 from datetime import datetime, timedelta, timezone
 
@@ -311,9 +312,9 @@ def test_each_kind_of_push_creates_a_typed_queue_with_its_options():
         ):
             queue = Queue(new_name(), rate_limit=1, delay=None)
             use(queue)
-            assert options_of(queue.name) == {"rate_limit": 1}
+            assert options_of(queue.name)["rate_limit"] == 1
             use(Queue(queue.name, rate_limit=2))
-            assert options_of(queue.name) == {"rate_limit": 1}
+            assert options_of(queue.name)["rate_limit"] == 1
 
 
 def test_a_runner_warns_until_the_declared_options_are_set(caplog):

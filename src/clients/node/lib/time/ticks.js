@@ -7,6 +7,9 @@
 const HOUR = 3600;
 const DAY = 86400;
 
+/** @type {(tick: number) => string} */
+const tickText = (tick) => new Date(1000 * tick).toISOString().replace('.000', '');
+
 class Ticks {
   #cron;
   #offsetAt;
@@ -84,4 +87,4 @@ class Ticks {
   }
 }
 
-module.exports = { Ticks };
+module.exports = { Ticks, tickText };

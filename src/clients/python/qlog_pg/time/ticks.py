@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import math
-from datetime import datetime, timedelta, tzinfo
+from datetime import datetime, timedelta, timezone, tzinfo
 
 from .cron import Cron
 
 _EPOCH = datetime(1970, 1, 1)
 _SHIFT_MAX = 7200  # No zone moves its clocks by more seconds for summer time.
+
+
+def tick_text(tick: float) -> str:
+    return f"{datetime.fromtimestamp(tick, timezone.utc):%Y-%m-%dT%H:%M:%SZ}"
 
 
 class Ticks:
