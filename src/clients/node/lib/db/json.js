@@ -72,26 +72,40 @@ function stringify(value) {
   }
 }
 
+/** @type {(what: unknown) => TypeError} */
+const lossOf = (what) =>
+  new TypeError(`JSON would lose ${what}; convert it, or await it if it is a promise`);
+
 /**
  * Throws if JSON turns this value, or one within it, into null or {}. A replacer for
  * JSON.stringify would take several times as long.
  * @param {any} value It has no circle.
  */
 function refuseEmptied(value) {
-  let isEmptied = typeof value === 'number' && !Number.isFinite(value);
-  if (typeof value === 'object' && value !== null) {
-    if (typeof value.toJSON === 'function') {
-      isEmptied = types.isDate(value) && Number.isNaN(value.getTime());
-    } else {
-      const members = Array.isArray(value) ? value : Object.values(value);
-      for (const member of members) refuseEmptied(member);
-      isEmptied = members.length === 0 && !PLAIN.test(Object.prototype.toString.call(value));
+  if (typeof value === 'number' && !Number.isFinite(value)) throw lossOf(value);
+  if (typeof value === 'object' && value !== null) refuseEmptiedObject(value);
+}
+
+/**
+ * This runs for each push, so it makes no array of an object's members.
+ * @param {any} object
+ */
+function refuseEmptiedObject(object) {
+  if (typeof object.toJSON === 'function') {
+    if (types.isDate(object) && Number.isNaN(object.getTime())) throw lossOf(object);
+  } else if (Array.isArray(object)) {
+    for (let index = 0; index < object.length; index++) refuseEmptied(object[index]);
+  } else {
+    let isEmpty = true;
+    for (const key in object) {
+      if (!Object.prototype.hasOwnProperty.call(object, key)) continue;
+      isEmpty = false;
+      refuseEmptied(object[key]);
     }
+    if (!isEmpty || object.constructor === Object) return;
+    const kind = Object.prototype.toString.call(object);
+    if (!PLAIN.test(kind)) throw lossOf(kind);
   }
-  if (!isEmptied) return;
-  const isPrintable = typeof value === 'number' || types.isDate(value);
-  const what = isPrintable ? value : Object.prototype.toString.call(value);
-  throw new TypeError(`JSON would lose ${what}; convert it, or await it if it is a promise`);
 }
 
 /**
