@@ -20,7 +20,10 @@ function secondsUntilHttpDate(text) {
   if (found === null) return NaN;
   // One of the three forms of an HTTP date names no zone, and means UTC.
   const [, zone] = found;
-  return (Date.parse(zone ? text : `${text} GMT`) - Date.now()) / 1000;
+  // Date.parse() would take the 60 of a leap second for a year.
+  const plain = text.replace(':59:60 ', ':59:59 ');
+  const leap = plain === text ? 0 : 1;
+  return (Date.parse(zone ? plain : `${plain} GMT`) - Date.now()) / 1000 + leap;
 }
 
 /** @param {unknown} value */

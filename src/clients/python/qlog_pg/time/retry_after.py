@@ -40,7 +40,9 @@ def _seconds_of(value: object) -> float:
 
 
 def _seconds_until_http_date(text: str) -> float:
-    date = parsedate_to_datetime(text)
+    plain = text.replace(":59:60 ", ":59:59 ")  # A datetime has no leap second.
+    leap = 0 if plain == text else 1
+    date = parsedate_to_datetime(plain)
 
     # One of the three forms of an HTTP date names no zone, and means UTC.
-    return date.replace(tzinfo=date.tzinfo or timezone.utc).timestamp() - time.time()
+    return date.replace(tzinfo=date.tzinfo or timezone.utc).timestamp() + leap - time.time()

@@ -42,6 +42,7 @@ def far_from_greenwich(monkeypatch):
         (3600, ["3600", 3600]),
         (30, ["Thu, 06 Nov 2031 08:49:37 GMT", "Thursday, 06-Nov-31 08:49:37 GMT"]),
         (30, ["Thu Nov  6 08:49:37 2031", "Thu, 06 Nov 2031 09:49:37 +0100"]),
+        (653, ["Thu, 06 Nov 2031 08:59:60 GMT", "Thu Nov  6 08:59:60 2031"]),
         (DAY, ["86400", "86401", "2 days", 1e30, 10**5000, float("inf"), timedelta.max]),
         (DAY, ["Fri, 31 Dec 9999 23:59:59 GMT", str(int(NOW.timestamp()))]),
         (5, [None, "", "0", 0, -3, "-3", timedelta(0), "Thu, 01 Jan 1970 00:00:00 GMT"]),
