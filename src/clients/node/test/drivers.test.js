@@ -10,7 +10,7 @@ const { assertObjectsRefused } = require('./support/awkward');
 const { qlog, db, newQueue, stat } = require('./support/database');
 const { needJobs } = require('./support/pooler');
 const { runTests } = require('./support/running');
-const { assertPushesJoin } = require('./support/transactions');
+const { assertPushesJoin, assertSchemaIsKept } = require('./support/transactions');
 
 const isPooled = process.env.PGDATABASE === 'pooled';
 const VERSIONS =
@@ -44,6 +44,17 @@ runTests({
       () => ({}),
       (sql) => assertPushesJoin((work) => sql.begin(work)),
     ),
+
+  async 'each main object of Postgres.js looks the schema up once'() {
+    const keys = new Set();
+    for (let count = 0; count < 2; count++) {
+      await withPostgresJs(
+        () => ({}),
+        async (sql) => keys.add(await assertSchemaIsKept((work) => sql.begin(work))),
+      );
+    }
+    assert.equal(keys.size, 2 * VERSIONS.length);
+  },
 
   'a savepoint of Postgres.js, which renames columns and prepares nothing': () =>
     withPostgresJs(

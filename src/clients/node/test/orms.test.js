@@ -16,12 +16,14 @@ const {
   stat,
 } = require('./support/database');
 const { workOff, reasons, runTests, written } = require('./support/running');
+const { assertSchemaIsKept } = require('./support/transactions');
 
 const table = pgTable('written', { queue: text(), n: integer() });
 const newKnex = () => require('knex')({ client: 'pg', connection: {} });
 
 /** A push commits and rolls back with the transaction, and all kinds of arguments arrive. */
 async function pushesIn(queue, transaction) {
+  await assertSchemaIsKept(transaction);
   const odd = 'é "\\ ?, $1 {}';
   const later = new Date('2100-01-01Z');
   const pushAll = async (tx) => [
@@ -121,9 +123,8 @@ runTests(
 
         async 'a push with Drizzle'(queue) {
           const pool = new Pool();
-          await pushesIn(queue, (work) => drizzle(pool).transaction(work)).finally(() =>
-            pool.end(),
-          );
+          const orm = drizzle(pool);
+          await pushesIn(queue, (work) => orm.transaction(work)).finally(() => pool.end());
         },
 
         async 'a push with Kysely'(queue) {

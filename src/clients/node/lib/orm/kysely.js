@@ -20,7 +20,7 @@ function compiledQuery(sql, parameters) {
 function fromKysely(db) {
   if (typeof db.executeQuery !== 'function') return undefined;
   return {
-    key: db,
+    key: db.getExecutor?.().adapter ?? db, // Its transactions share the adapter.
     run: withTexts((pieces, texts) => db.executeQuery(compiledQuery(numbered(pieces), texts))),
   };
 }

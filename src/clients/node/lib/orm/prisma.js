@@ -30,7 +30,7 @@ async function runInPrisma8(db, pieces, texts) {
 function fromPrisma(db) {
   if (typeof db.$queryRawUnsafe === 'function') {
     return {
-      key: db,
+      key: db._engine ?? db, // Its transactions share the engine.
       run: withTexts((pieces, texts) => db.$queryRawUnsafe(numbered(pieces), ...texts)),
     };
   }

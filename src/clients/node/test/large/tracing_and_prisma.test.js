@@ -14,6 +14,7 @@ new PgInstrumentation({ addSqlCommenterCommentToQueries: true }).setTracerProvid
 
 const { Pool } = require('pg');
 const { assertBatchesArrive } = require('../support/awkward');
+const { assertSchemaIsKept } = require('../support/transactions');
 const {
   qlog: { push, pushBatch },
   db,
@@ -51,6 +52,7 @@ runTests({
       contract,
       pg: new Pool({ allowExitOnIdle: true }),
     });
+    await assertSchemaIsKept((work) => prisma.transaction(work));
     await assertBatchesArrive(queue, (work) => prisma.transaction(work));
     const odd = 'é "\\ ?, $1 {}';
     const pushAll = async (tx) => [

@@ -3,7 +3,7 @@
 
 const assert = require('node:assert/strict');
 const { assertBatchesArrive, assertObjectsRefused } = require('./awkward');
-const { qlog, newQueue, sql, stat } = require('./database');
+const { PACKAGE, qlog, newQueue, sql, stat } = require('./database');
 
 const ODD = 'é😀 "\\\' ?, $1 $$ :a {}';
 const HEADERS = { z_key: ODD, aKey: [1, null], text: '{"a": 1}' };
@@ -54,4 +54,13 @@ async function assertPushesJoin(transaction) {
   await assertObjectsRefused(await newQueue(), transaction);
 }
 
-module.exports = { assertPushesJoin };
+/** Returns the key under which all these transactions keep the extension's schema. */
+async function assertSchemaIsKept(transaction) {
+  const { callerOf } = require(`${PACKAGE}/lib/orm/caller`);
+  const keys = new Set();
+  for (let n = 0; n < 3; n++) await transaction(async (tx) => void keys.add(callerOf(tx).key));
+  assert.equal(keys.size, 1);
+  return [...keys][0];
+}
+
+module.exports = { assertPushesJoin, assertSchemaIsKept };
