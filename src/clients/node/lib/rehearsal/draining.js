@@ -17,21 +17,22 @@ const MAKE_DUE = `
   RETURNING ${GUARD_OFF}`;
 
 /**
- * The keys whose later jobs cannot run, because the queue keeps them in order behind a waiting one.
+ * The keys whose later jobs cannot run, because they are paused, or in order behind a waiting job.
  * @param {string} waits The condition for that job.
  */
 const heldUpKeys = (waits) => `
   SELECT queue, partition FROM qlog.qlog_messages JOIN qlog.qlog_queues USING (queue)
-  WHERE queue = ANY ($1) AND consumer_group = $2 AND ${waits}
-    AND CASE WHEN partition = '' THEN options ->> 'ordered' = 'true'
-             ELSE coalesce(options ->> 'partition_concurrency', '0') = '0' END`;
+  WHERE queue = ANY ($1) AND consumer_group = $2
+    AND (state = 'paused' OR ${waits}
+         AND CASE WHEN partition = '' THEN options ->> 'ordered' = 'true'
+                  ELSE coalesce(options ->> 'partition_concurrency', '0') = '0' END)`;
 
 // A job that has met a conflict, or whose wait has met its sender, is back within a second.
 const IS_FAR = "visible_at > now() + '1 s'";
 const WAITS_FOR_EVER = `message_id = ANY ($3) AND state = 'delayed' AND ${IS_FAR}`;
 const UNFINISHED = `
   SELECT FROM qlog.qlog_messages
-  WHERE queue = ANY ($1) AND consumer_group = $2 AND state <> 'dead'
+  WHERE queue = ANY ($1) AND consumer_group = $2 AND state NOT IN ('dead', 'paused')
     AND NOT (${WAITS_FOR_EVER})
     AND (state <> 'ready' OR (queue, partition) NOT IN (${heldUpKeys(WAITS_FOR_EVER)}))
   LIMIT 1`;
@@ -41,7 +42,7 @@ const DUE = `
   SELECT FROM qlog.qlog_messages
   WHERE queue = ANY (ARRAY(SELECT queue FROM qlog.qlog_queues
                            WHERE queue = ANY ($1) AND coalesce(paused, 'push') = 'push'))
-    AND coalesce(consumer_group, $2) = $2 AND state <> 'dead'
+    AND coalesce(consumer_group, $2) = $2 AND state NOT IN ('dead', 'paused')
     AND NOT (${IS_NOT_DUE})
     AND (state <> 'ready' OR (queue, partition) NOT IN (${heldUpKeys(IS_NOT_DUE)}))
   LIMIT 1`;
