@@ -21,7 +21,10 @@ typedef struct QlogUsage
 	int64		bytes;
 } QlogUsage;
 
-/* Walk the data directory and its sites. Returns a palloc'd array of *n sums, sorted by log and kind. */
-extern QlogUsage *qlog_usage_measure(uint32 *n);
+/*
+ * Walk the data directory and its sites. Returns a palloc'd array of *n sums, sorted by log and kind.
+ * Unless `logs` is NULL, the directories of the logs that are not in this sorted array are left out.
+ */
+extern QlogUsage *qlog_usage_measure(const uint64 *logs, uint32 nlogs, uint32 *n);
 
 #endif							/* QLOG_FILES_USAGE_H */

@@ -22,6 +22,7 @@
 #include "pg/catalog/tasks.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/registry.h"
+#include "pg/view/asked.h"
 
 PG_FUNCTION_INFO_V1(qlog_handlers);
 
@@ -237,7 +238,8 @@ qlog_handlers(PG_FUNCTION_ARGS)
 	for (uint64 i = 0; i < rows.count; i++)
 	{
 		CHECK_FOR_INTERRUPTS();
-		stat_put_handler(fcinfo, rows.values[i], rows.nulls[i], reads_letters);
+		if (qlog_asked_has_name(fcinfo, rows.values[i][COLUMN_QUEUE]))
+			stat_put_handler(fcinfo, rows.values[i], rows.nulls[i], reads_letters);
 	}
 	return (Datum) 0;
 }

@@ -192,10 +192,8 @@ limit_visit_queue(LimitWalk *walk, const QueueUse *use)
 }
 
 void
-qlog_visit_queue_limits(Oid database, QlogLimitVisitor visit, void *context)
+qlog_visit_queue_limits(const uint64 *ids, uint32 n, QlogLimitVisitor visit, void *context)
 {
-	uint32		n;
-	uint64	   *ids = qlog_list_queues(database, InvalidOid, &n);
 	QlogAgeAllowance allowance = qlog_ages_allowance(n);
 	LimitWalk	walk = {.visit = visit, .context = context, .allowance = &allowance};
 	QueueUse	use;
@@ -206,7 +204,6 @@ qlog_visit_queue_limits(Oid database, QlogLimitVisitor visit, void *context)
 		if (limit_copy_queue(ids[i], &use))
 			limit_visit_queue(&walk, &use);
 	}
-	pfree(ids);
 }
 
 /* ---- the server ---- */

@@ -57,10 +57,10 @@ typedef struct QlogLimit
 typedef void (*QlogLimitVisitor) (void *context, const QlogLimit *limit);
 
 /*
- * Visit the resources of the queues of a database, or of all with InvalidOid. Limits that are not
- * set are left out. Takes the state lock in shared mode, and may read a few records of each queue.
+ * Visit the resources of these queues. Limits that are not set are left out.
+ * Takes the state lock in shared mode, and may read a few records of each queue.
  */
-extern void qlog_visit_queue_limits(Oid database, QlogLimitVisitor visit, void *context);
+extern void qlog_visit_queue_limits(const uint64 *ids, uint32 n, QlogLimitVisitor visit, void *context);
 
 /* Likewise for the resources of the server. This looks at the queues of all databases. */
 extern void qlog_visit_server_limits(QlogLimitVisitor visit, void *context);

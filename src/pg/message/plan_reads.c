@@ -3,6 +3,7 @@
  *		Searching a plan for scans, and for functions that may scan (plan_reads.h).
  */
 #include "pg/message/plan_reads.h"
+#include "pg/base/view_node.h"
 
 #include "access/htup_details.h"
 #include "access/table.h"
@@ -101,6 +102,8 @@ reads_in_own_fields(const Plan *plan, Search *search)
 	{
 		case T_FunctionScan:
 			return reads_in_expression((Node *) ((const FunctionScan *) plan)->functions, search);
+		case T_CustomScan:
+			return !qlog_is_view_scan(plan) || reads_in_expression((Node *) ((const CustomScan *) plan)->custom_exprs, search);
 		case T_TableFuncScan:
 			return reads_in_expression((Node *) ((const TableFuncScan *) plan)->tablefunc, search);
 		case T_ValuesScan:

@@ -23,6 +23,7 @@
 #include "pg/files/logfiles.h"
 #include "pg/files/open_files.h"
 #include "pg/shared/shmem.h"
+#include "pg/view/asked.h"
 
 #include "core/format/record.h"
 #include "core/space/file_liveness.h"
@@ -70,11 +71,11 @@ files_note_queue(uint64 id, ListedLog *logs, uint32 *n)
  * the state lock in shared mode, once for each queue.
  */
 static ListedLog *
-files_list_logs(uint32 *n)
+files_list_logs(FunctionCallInfo fcinfo, uint32 *n)
 {
 	uint32		shards = qlog_state->shards;
 	uint32		nids;
-	uint64	   *ids = qlog_list_queues(shards > 0 ? InvalidOid : MyDatabaseId, InvalidOid, &nids);
+	uint64	   *ids = shards > 0 ? qlog_list_queues(InvalidOid, InvalidOid, &nids) : qlog_asked_queues(fcinfo, &nids);
 	ListedLog  *logs = palloc_extended((1 + (shards > 0 ? shards : nids)) * sizeof(ListedLog), MCXT_ALLOC_HUGE);
 
 	qlog_lock_state_shared();
@@ -312,8 +313,11 @@ qlog_files_view(PG_FUNCTION_ARGS)
 	/* Write the ring out, so that the files are complete. */
 	qlog_write(qlog_newest_seq());
 	liveness = files_begin_liveness();
-	logs = files_list_logs(&n);
+	logs = files_list_logs(fcinfo, &n);
 	for (uint32 i = 0; i < n; i++)
-		files_put_log((ReturnSetInfo *) fcinfo->resultinfo, liveness, &logs[i]);
+	{
+		if (logs[i].queue_len > 0 || qlog_asked(fcinfo) == NULL)
+			files_put_log((ReturnSetInfo *) fcinfo->resultinfo, liveness, &logs[i]);
+	}
 	return (Datum) 0;
 }

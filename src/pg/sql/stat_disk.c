@@ -15,6 +15,7 @@
 #include "pg/files/usage.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
+#include "pg/view/asked.h"
 
 #include "core/state/log.h"
 
@@ -95,11 +96,17 @@ qlog_disk_usage_view(PG_FUNCTION_ARGS)
 {
 	QlogUsage  *usage;
 	uint32		n;
+	uint64	   *logs = NULL;
+	uint32		nlogs = 0;
 
 	qlog_admin_check(fcinfo, ROLE_PG_MONITOR);
 	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
-	usage = qlog_usage_measure(&n);
+
+	/* A log that is not shared has the id of its queue. */
+	if (qlog_asked(fcinfo) != NULL)
+		logs = qlog_asked_queues(fcinfo, &nlogs);
+	usage = qlog_usage_measure(logs, nlogs, &n);
 	for (uint32 i = 0; i < n; i++)
 	{
 		CHECK_FOR_INTERRUPTS();

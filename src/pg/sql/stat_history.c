@@ -19,6 +19,9 @@
 #include "pg/shared/gate.h"
 #include "pg/shared/history.h"
 #include "pg/shared/latency.h"
+#include "pg/view/asked.h"
+
+#include "core/base/search.h"
 
 PG_FUNCTION_INFO_V1(qlog_stat_history);
 PG_FUNCTION_INFO_V1(qlog_stat_log_history);
@@ -75,17 +78,24 @@ qlog_stat_history(PG_FUNCTION_ARGS)
 	HASHCTL		control = {.keysize = sizeof(uint64), .entrysize = sizeof(KnownName), .hcxt = CurrentMemoryContext};
 	HTAB	   *names = hash_create("qlog queue names", 128, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 	QlogSample	sample;
+	uint64	   *asked = NULL;
+	uint32		nasked = 0;
 
 	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
+	if (qlog_asked(fcinfo) != NULL)
+		asked = qlog_asked_queues(fcinfo, &nasked);
 	for (uint64 next = 0, end = qlog_history_count(); qlog_history_next(&next, end, &sample);)
 	{
 		CHECK_FOR_INTERRUPTS();
 		for (uint32 i = 0; i < qlog_sample_nqueues(&sample); i++)
 		{
 			bool		found;
-			KnownName  *known = hash_search(names, &sample.queues[i].id, HASH_ENTER, &found);
+			KnownName  *known;
 
+			if (asked != NULL && bsearch(&sample.queues[i].id, asked, nasked, sizeof(uint64), qc_compare_u64) == NULL)
+				continue;
+			known = hash_search(names, &sample.queues[i].id, HASH_ENTER, &found);
 			if (!found)
 				known->name = history_queue_name(known->id);
 			if (known->name != (Datum) 0)
@@ -159,7 +169,7 @@ qlog_stat_latency(PG_FUNCTION_ARGS)
 	qlog_latency_of_syncs(false, &histogram);
 	if (qlog_acl_monitors())
 		stat_put_histogram(fcinfo, (Datum) 0, &histogram);
-	ids = qlog_list_queues(MyDatabaseId, InvalidOid, &n);
+	ids = qlog_asked_queues(fcinfo, &n);
 	for (uint32 i = 0; i < n; i++)
 	{
 		Datum		name = qlog_latency_of_queue(ids[i], false, &histogram) ? history_queue_name(ids[i]) : (Datum) 0;

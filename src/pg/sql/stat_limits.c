@@ -13,6 +13,7 @@
 #include "pg/catalog/lookup.h"
 #include "pg/message/limit_walk.h"
 #include "pg/shared/gate.h"
+#include "pg/view/asked.h"
 
 PG_FUNCTION_INFO_V1(qlog_limits);
 
@@ -38,10 +39,14 @@ limits_put_row(void *context, const QlogLimit *limit)
 Datum
 qlog_limits(PG_FUNCTION_ARGS)
 {
+	uint64	   *ids;
+	uint32		nids;
+
 	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
-	if (qlog_acl_monitors())
+	if (qlog_asked(fcinfo) == NULL && qlog_acl_monitors())
 		qlog_visit_server_limits(limits_put_row, fcinfo);
-	qlog_visit_queue_limits(MyDatabaseId, limits_put_row, fcinfo);
+	ids = qlog_asked_queues(fcinfo, &nids);
+	qlog_visit_queue_limits(ids, nids, limits_put_row, fcinfo);
 	return (Datum) 0;
 }

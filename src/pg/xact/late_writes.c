@@ -22,6 +22,7 @@
 #include "pg/base/compat.h"
 #include "pg/base/settings.h"
 #include "pg/base/sqlstates.h"
+#include "pg/base/view_node.h"
 #include "pg/xact/forwarded.h"
 #include "pg/xact/seen_wal.h"
 #include "pg/xact/stage.h"
@@ -163,7 +164,8 @@ late_require_ack_afterwards(void)
 static bool
 late_may_send_writes(const PlannedStmt *plan)
 {
-	return qlog_late_writes_in_plan(plan) || (IsA(plan->planTree, CustomScan) && late_count_sources(plan, RTE_RELATION) == 0);
+	return qlog_late_writes_in_plan(plan) ||
+		(IsA(plan->planTree, CustomScan) && !qlog_is_view_scan(plan->planTree) && late_count_sources(plan, RTE_RELATION) == 0);
 }
 
 /* The statement that asks for two phases is not the client's. */
