@@ -12,7 +12,7 @@
 
 #include "core/read/hashes.h"
 
-const DumpDerived dump_derived[DUMP_DERIVED] = {{"qidx", dump_index}, {"qhsh", dump_hashes}, {"qids", dump_ids}};
+const DumpDerived dump_derived[DUMP_DERIVED] = {{"qidx", dump_index}, {"qhsh", dump_hashes}, {"qids", dump_ids}, {"qdup", dump_dedup_ids}};
 
 /* Print a checked file: its totals, and one item for each record that it lists. */
 static void

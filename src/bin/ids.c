@@ -1,6 +1,6 @@
 /*
  * ids.c
- *		Dumping .qids files, which say where the message ids of a log file are.
+ *		Dumping .qids and .qdup files, which say where the message ids and the dedup ids of a log file are.
  *
  * A file that fails its own checks or is stale is not damage, because the server rebuilds it. A file
  * that the server would use, but that hides a message, is damage. Called through dump_derived.
@@ -11,12 +11,18 @@
 
 #include "core/read/id_index.h"
 
+static const char *
+ids_kind(const QcIdIndex *index)
+{
+	return index->by_dedup ? "dedup_index" : "message_ids";
+}
+
 static void
 ids_print(Dump *dump, const DumpFile *file, const QcIdIndex *index)
 {
 	DumpRow    *row = &dump->row;
 
-	dump_row_begin(row, "message_ids");
+	dump_row_begin(row, ids_kind(index));
 	dump_row_word(row, "path", file->path);
 	dump_row_u64(row, "covers", index->length);
 	dump_row_u64(row, "entries", index->nruns);
@@ -45,10 +51,11 @@ ids_miss_message(const QcIdIndex *index, const QcRecord *record, uint64_t offset
 	{
 		QcReader	frames;
 		QcMessage	message;
+		uint8_t		id[QC_ID_SIZE];
 
 		qc_reader_init(&frames, raw, len);
 		while (!missed && qc_frame_get(&frames, &message, NULL) == QC_OK)
-			missed = !qc_ids_names(index, message.id, offset);
+			missed = qc_ids_indexed_as(index, &message, id) && !qc_ids_names(index, id, offset);
 	}
 	free(raw);
 	return missed;
@@ -65,16 +72,16 @@ ids_compare(Dump *dump, const DumpFile *file, const QcIdIndex *index, const Dump
 	{
 		if ((record.kind == QC_KIND_MESSAGES || record.kind == QC_KIND_SOLO) && ids_miss_message(index, &record, at))
 		{
-			dump_damage(dump, &dump->total, file->path, UINT64_MAX, 0, "message ids are not those of the log file");
+			dump_damage(dump, &dump->total, file->path, UINT64_MAX, 0,
+						index->by_dedup ? "dedup ids are not those of the log file" : "message ids are not those of the log file");
 			return;
 		}
 	}
 }
 
-void
-dump_ids(Dump *dump, const DumpFile *file, uint64_t file_id, const DumpFile *log_file, uint64_t log_length)
+static void
+ids_dump(Dump *dump, const DumpFile *file, QcIdIndex index, const DumpFile *log_file, uint64_t log_length)
 {
-	QcIdIndex	index = {.file = file_id};
 	QcError		reason;
 	QcStatus	status;
 
@@ -87,7 +94,7 @@ dump_ids(Dump *dump, const DumpFile *file, uint64_t file_id, const DumpFile *log
 		 (index.last_offset != 0 && qc_load_u64(log_file->bytes + index.last_offset + 4) != index.last_checksum)))
 		status = qc_error_set(&reason, QC_DAMAGED, "the last record that it knows is not in the log file");
 	if (status == QC_DAMAGED)
-		dump_to_be_rebuilt(dump, "message_ids", file, &reason);
+		dump_to_be_rebuilt(dump, ids_kind(&index), file, &reason);
 	else if (status != QC_OK)
 		dump_fail(dump, &reason);
 	else if (dump_shows_lines(dump))
@@ -95,4 +102,16 @@ dump_ids(Dump *dump, const DumpFile *file, uint64_t file_id, const DumpFile *log
 	if (status == QC_OK && log_file != NULL)
 		ids_compare(dump, file, &index, log_file);
 	qc_ids_reset(&index);
+}
+
+void
+dump_ids(Dump *dump, const DumpFile *file, uint64_t file_id, const DumpFile *log_file, uint64_t log_length)
+{
+	ids_dump(dump, file, (QcIdIndex) {.file = file_id}, log_file, log_length);
+}
+
+void
+dump_dedup_ids(Dump *dump, const DumpFile *file, uint64_t file_id, const DumpFile *log_file, uint64_t log_length)
+{
+	ids_dump(dump, file, (QcIdIndex) {.file = file_id, .by_dedup = true}, log_file, log_length);
 }

@@ -256,11 +256,13 @@ extern void dump_parts_compare(Dump *dump);
 extern void dump_index(Dump *dump, const DumpFile *file, uint64_t file_id, const DumpFile *log_file,
 					   uint64_t log_length);
 
-/* Do the same for a .qhsh, and for a .qids. */
+/* Do the same for a .qhsh, a .qids and a .qdup. */
 extern void dump_hashes(Dump *dump, const DumpFile *file, uint64_t file_id,
 						const DumpFile *log_file, uint64_t log_length);
 extern void dump_ids(Dump *dump, const DumpFile *file, uint64_t file_id, const DumpFile *log_file,
 					 uint64_t log_length);
+extern void dump_dedup_ids(Dump *dump, const DumpFile *file, uint64_t file_id, const DumpFile *log_file,
+						   uint64_t log_length);
 
 /* A kind of derived file: its suffix and the function that dumps it. */
 typedef struct DumpDerived
@@ -269,7 +271,7 @@ typedef struct DumpDerived
 	void		(*dump) (Dump *dump, const DumpFile *file, uint64_t file_id,
 						 const DumpFile *log_file, uint64_t log_length);
 } DumpDerived;
-#define DUMP_DERIVED	3
+#define DUMP_DERIVED	4
 extern const DumpDerived dump_derived[DUMP_DERIVED];
 extern void dump_stash(Dump *dump, const DumpFile *file);
 extern void dump_text_file(Dump *dump, const char *path);

@@ -3,7 +3,7 @@
  *		The top level of qlog_dump: it decides what the given path is, and dumps it.
  *
  * The I/O table is rooted at the given directory, or at the parent of the given file. A file's
- * name decides its kind: *.qidx is an index, *.qhsh holds dedup ids, *.qids message ids, *.cut.*
+ * name decides its kind: *.qidx is an index, *.qhsh and *.qdup hold dedup ids, *.qids message ids, *.cut.*
  * bytes that recovery cut off, and "stash.*" is part of the stash. Any other file is read as a log file.
  */
 #define _POSIX_C_SOURCE 200809L

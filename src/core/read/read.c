@@ -12,6 +12,9 @@
 #include <string.h>
 
 #include "core/dir/salt.h"
+#include "core/read/id_index.h"
+
+#define PLACES_FROM 32			/* messages of a record; fewer are walked from the first */
 
 void
 qc_read_init(QcReadCache *cache, QcFiles *files, QcAlloc alloc,
@@ -36,8 +39,9 @@ qc_read_shrink(QcReadCache *cache)
 {
 	read_release(cache, cache->record);
 	read_release(cache, cache->raw);
-	cache->record = cache->raw = NULL;
-	cache->record_cap = cache->raw_cap = 0;
+	read_release(cache, cache->places);
+	cache->record = cache->raw = cache->places = NULL;
+	cache->record_cap = cache->raw_cap = cache->places_cap = 0;
 	cache->file = cache->ahead.file = 0;
 }
 
@@ -46,6 +50,7 @@ qc_read_end(QcReadCache *cache)
 {
 	read_release(cache, cache->record);
 	read_release(cache, cache->raw);
+	read_release(cache, cache->places);
 	read_release(cache, cache->hop);
 	read_release(cache, cache->file_ids);
 	for (int i = 0; i < QC_READ_INDEXES; i++)
@@ -218,7 +223,90 @@ read_load_record(QcReadCache *cache, const QcLocation *location, uint64_t partit
 	cache->created_at = record.created_at;
 	cache->at = 0;
 	cache->frames = cache->all_frames;
+	cache->has_places = false;
 	return QC_OK;
+}
+
+static bool
+read_is_cached(const QcReadCache *cache, const QcLocation *location)
+{
+	return cache->file == location->file && cache->log == location->log && cache->position == location->position &&
+		cache->first == location->first && cache->count == location->count;
+}
+
+/* The place of a frame. The array is also a hash table by id, whose chains ascend and end with the record's count. */
+typedef struct FramePlace
+{
+	uint32_t	offset;
+	uint32_t	next;			/* in the chain of this frame */
+	uint32_t	head;			/* of the chain with this number */
+} FramePlace;
+
+static uint32_t
+read_chain_of(const QcReadCache *cache, const uint8_t *id)
+{
+	return (uint32_t) (qc_hash_id(qc_ids_key(id)) >> 32) % cache->count;
+}
+
+/* Return the places of the cached record's frames, or NULL if it is too small for that to pay or memory is full. */
+static const FramePlace *
+read_places(QcReadCache *cache)
+{
+	FramePlace *places;
+	uint32_t	offset = 0;
+
+	if (cache->has_places)
+		return (const FramePlace *) cache->places;
+	if (cache->count < PLACES_FROM || read_ensure_buffer(cache, &cache->places, &cache->places_cap, cache->count * sizeof(FramePlace), NULL) != QC_OK)
+		return NULL;
+
+	/* The frames were checked when the record was loaded. */
+	places = (FramePlace *) cache->places;
+	for (uint32_t i = 0; i < cache->count; i++)
+	{
+		places[i] = (FramePlace) {.offset = offset, .head = cache->count};
+		offset += qc_frame_encoded_size(cache->all_frames.at + offset);
+	}
+	for (uint32_t i = cache->count; i-- > 0;)
+	{
+		FramePlace *chain = &places[read_chain_of(cache, qc_frame_id(cache->all_frames.at + places[i].offset))];
+
+		places[i].next = chain->head;
+		chain->head = i;
+	}
+	cache->has_places = true;
+	return places;
+}
+
+uint32_t
+qc_read_skip_to_id(QcReadCache *cache, const QcLocation *location, const uint8_t id[QC_ID_SIZE], uint32_t from)
+{
+	const FramePlace *places = read_is_cached(cache, location) ? read_places(cache) : NULL;
+	uint32_t	chain;
+	uint32_t	at;
+
+	if (places == NULL)
+		return from;
+
+	/* Many ids may share a chain, so a search goes on from its last candidate. */
+	chain = read_chain_of(cache, id);
+	if (from > 0 && read_chain_of(cache, qc_frame_id(cache->all_frames.at + places[from - 1].offset)) == chain)
+		return places[from - 1].next;
+	for (at = places[chain].head; at < from;)
+		at = places[at].next;
+	return at;
+}
+
+/* Make the reader go on with this frame of the cached record, or with an earlier one. */
+static void
+read_seek(QcReadCache *cache, uint32_t wanted)
+{
+	const FramePlace *places = wanted == 0 ? NULL : read_places(cache);
+
+	cache->frames = cache->all_frames;
+	cache->at = places == NULL ? 0 : wanted;
+	if (places != NULL)
+		(void) qc_get_bytes(&cache->frames, places[wanted].offset);
 }
 
 QcStatus
@@ -232,18 +320,13 @@ qc_read_message(QcReadCache *cache, const QcLocation *location, uint64_t partiti
 	qc_assert(cache->at <= cache->count);
 	if (position < location->first || position - location->first >= location->count)
 		return qc_error_set(err, QC_INVALID, "record does not hold the position");
-	if (cache->file != location->file || cache->log != location->log ||
-		cache->position != location->position || cache->partition != partition ||
-		cache->first != location->first || cache->count != location->count)
+	if (!read_is_cached(cache, location) || cache->partition != partition)
 		status = read_load_record(cache, location, partition, err);
 	if (status != QC_OK)
 		return status;
 	wanted = (uint32_t) (position - cache->first);
-	if (wanted < cache->at)
-	{
-		cache->frames = cache->all_frames;
-		cache->at = 0;
-	}
+	if (wanted != cache->at && (wanted < cache->at || cache->has_places))
+		read_seek(cache, wanted);
 	while (status == QC_OK && cache->at <= wanted)
 	{
 		status = cache->at < wanted ? qc_frame_skip(&cache->frames, err) : qc_frame_get(&cache->frames, message, err);

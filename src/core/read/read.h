@@ -54,6 +54,9 @@ typedef struct QcReadCache
 	int64_t		created_at;
 	uint32_t	at;				/* number of the frame that `frames` yields next */
 	QcReader	frames;
+	uint8_t    *places;			/* of the cached record's frames, for reads out of order (read.c) */
+	size_t		places_cap;
+	bool		has_places;
 	uint64_t	clock;			/* counts uses, for LRU replacement of the indexes */
 	QcReadIndex indexes[QC_READ_INDEXES];
 	QcCellOutline outlines[QC_CELL_OUTLINES];	/* of the indexes that were searched on disk */
@@ -94,6 +97,12 @@ extern void qc_read_forget(QcReadCache *cache, uint64_t log, uint64_t file);
 extern QcStatus qc_read_message(QcReadCache *cache, const QcLocation *location, uint64_t partition,
 								uint64_t position, QcMessage *message, int64_t *created_at,
 								QcError *err);
+
+/*
+ * Return the number of the first message of a record, from this one on, that may have this id or its number, or else the
+ * record's count. Returns `from` unless the record is the cached one.
+ */
+extern uint32_t qc_read_skip_to_id(QcReadCache *cache, const QcLocation *location, const uint8_t id[QC_ID_SIZE], uint32_t from);
 
 /*
  * Read span->size bytes of a file with one system call, so that qc_read_message needs none for the

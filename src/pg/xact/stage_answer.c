@@ -9,7 +9,6 @@
 
 #include "access/xact.h"
 #include "miscadmin.h"
-#include "utils/hsearch.h"
 
 #include "pg/base/report.h"
 #include "pg/shared/shmem.h"
@@ -28,12 +27,16 @@
 #define RANGE_WEIGHT 4			/* of finding a further range; each message weighs 1 */
 #define INDEX_FROM 32			/* fewer answers are searched without an index */
 
-/* The answered ranges of one lease in one partition, chained through QlogDone.previous. */
-typedef struct AnswerChain
+/* An answered range in the index. */
+typedef struct DoneNode
 {
-	uint64		key[2];			/* lease and partition */
-	uint32		newest;			/* index + 1 in qlog_stage.done; 0 = none */
-} AnswerChain;
+	RBTNode		node;
+	uint64		lease;
+	uint64		partition;
+	uint64		first;
+	uint64		end;
+	uint32		number;			/* in qlog_stage.done */
+} DoneNode;
 
 /* Remember positions of a lease that end with the transaction, through the newest operation. */
 static void
@@ -135,17 +138,62 @@ qlog_stage_fence(uint64 lease, uint64 partition, uint64 position)
 	qlog_stage.done[qlog_stage.ndone - 1].stays = qlog_stage.fences = true;
 }
 
-/* Find a chain in the index, or with HASH_ENTER begin it. */
-static AnswerChain *
-stage_chain(uint64 lease, uint64 partition, HASHACTION action)
+/* A message is answered only once, so a search may treat any overlap as a match. */
+static int
+stage_compare_done(const RBTNode *a, const RBTNode *b, void *arg)
 {
-	uint64		key[2] = {lease, partition};
-	bool		found;
-	AnswerChain *chain = hash_search(qlog_stage.done_index, key, action, &found);
+	const DoneNode *x = (const DoneNode *) a;
+	const DoneNode *y = (const DoneNode *) b;
 
-	if (chain != NULL && !found)
-		chain->newest = 0;
-	return chain;
+	(void) arg;
+	if (x->lease != y->lease)
+		return x->lease < y->lease ? -1 : 1;
+	if (x->partition != y->partition)
+		return x->partition < y->partition ? -1 : 1;
+	return (x->first >= y->end) - (x->end <= y->first);
+}
+
+static void
+stage_refuse_overlap(RBTNode *existing, const RBTNode *added, void *arg)
+{
+	(void) existing;
+	(void) added;
+	(void) arg;
+	elog(ERROR, "a message is answered twice");
+}
+
+/* The argument is the size of a node. */
+static RBTNode *
+stage_alloc_node(void *size)
+{
+	return MemoryContextAlloc(qlog_stage_context(), (Size) (uintptr_t) size);
+}
+
+static void
+stage_free_node(RBTNode *node, void *arg)
+{
+	(void) arg;
+	pfree(node);
+}
+
+static RBTree *
+stage_make_index(Size node_size, rbt_comparator compare)
+{
+	MemoryContext caller = MemoryContextSwitchTo(qlog_stage_context());
+	RBTree	   *index = rbt_create(node_size, compare, stage_refuse_overlap, stage_alloc_node, stage_free_node, (void *) (uintptr_t) node_size);
+
+	MemoryContextSwitchTo(caller);
+	return index;
+}
+
+/* Fill in the node of an entry of qlog_stage.done. Returns false if that answers no message. */
+static bool
+stage_done_node(uint32 number, DoneNode *node)
+{
+	const QlogDone *done = &qlog_stage.done[number];
+
+	*node = (DoneNode) {.lease = done->lease, .partition = done->partition, .first = done->first, .end = done->first + done->count, .number = number};
+	return !done->stays && done->count > 0;
 }
 
 /*
@@ -156,24 +204,15 @@ static void
 stage_index_done(void)
 {
 	if (qlog_stage.done_index == NULL)
-	{
-		HASHCTL		control = {.keysize = offsetof(AnswerChain, newest), .entrysize = sizeof(AnswerChain),
-			.hcxt = qlog_stage_context()};
-
-		qlog_stage.done_index = hash_create("qlog answered leases", INDEX_FROM, &control,
-											HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
-	}
+		qlog_stage.done_index = stage_make_index(sizeof(DoneNode), stage_compare_done);
 	qlog_stage_unindex(qlog_stage.ndone);
-	while (qlog_stage.nindexed < qlog_stage.ndone)
+	for (; qlog_stage.nindexed < qlog_stage.ndone; qlog_stage.nindexed++)
 	{
-		QlogDone   *done = &qlog_stage.done[qlog_stage.nindexed];
-		AnswerChain *chain = stage_chain(done->lease, done->partition, HASH_ENTER);
+		DoneNode	model;
+		bool		is_new;
 
-		done->previous = chain->newest;
-		done->reach = done->first + done->count;
-		if (done->previous != 0)
-			done->reach = Max(done->reach, qlog_stage.done[done->previous - 1].reach);
-		chain->newest = ++qlog_stage.nindexed;
+		if (stage_done_node(qlog_stage.nindexed, &model))
+			(void) rbt_insert(qlog_stage.done_index, &model.node, &is_new);
 	}
 }
 
@@ -182,41 +221,33 @@ qlog_stage_unindex(uint32 n)
 {
 	while (qlog_stage.nindexed > n)
 	{
-		const QlogDone *done = &qlog_stage.done[--qlog_stage.nindexed];
+		DoneNode	model;
 
-		stage_chain(done->lease, done->partition, HASH_FIND)->newest = done->previous;
+		if (stage_done_node(--qlog_stage.nindexed, &model))
+			rbt_delete(qlog_stage.done_index, rbt_find(qlog_stage.done_index, &model.node));
 	}
 }
 
-/*
- * Return the newest answered range that overlaps [first, end), or NULL. The search covers one lease
- * at worst. It ends at once if the messages are answered in their order.
- */
+/* Return an answered range that overlaps [first, end), or NULL. */
 static const QlogDone *
 stage_find_done(uint64 lease, uint64 partition, uint64 first, uint64 end)
 {
-	bool		indexed = qlog_stage.ndone >= INDEX_FROM;
-	uint32		at = qlog_stage.ndone;
+	DoneNode	wanted = {.lease = lease, .partition = partition, .first = first, .end = end};
+	DoneNode	node;
 
 	Assert(!qlog_holds_state());
-	if (indexed)
+	if (qlog_stage.ndone >= INDEX_FROM)
 	{
-		const AnswerChain *chain;
+		const DoneNode *found;
 
 		stage_index_done();
-		chain = stage_chain(lease, partition, HASH_FIND);
-		at = chain == NULL ? 0 : chain->newest;
+		found = (const DoneNode *) rbt_find(qlog_stage.done_index, &wanted.node);
+		return found == NULL ? NULL : &qlog_stage.done[found->number];
 	}
-	while (at > 0)
+	for (uint32 i = qlog_stage.ndone; i-- > 0;)
 	{
-		const QlogDone *done = &qlog_stage.done[at - 1];
-
-		if (!done->stays && done->first < end && done->first + done->count > first &&
-			done->lease == lease && done->partition == partition)
-			return done;
-		if (indexed && done->reach <= first)
-			break;
-		at = indexed ? done->previous : at - 1;
+		if (stage_done_node(i, &node) && stage_compare_done(&node.node, &wanted.node, NULL) == 0)
+			return &qlog_stage.done[i];
 	}
 	return NULL;
 }
@@ -256,20 +287,6 @@ stage_compare_taken(const RBTNode *a, const RBTNode *b, void *arg)
 	return (x->first >= y->end) - (x->end <= y->first);
 }
 
-static RBTNode *
-stage_alloc_taken(void *arg)
-{
-	(void) arg;
-	return MemoryContextAlloc(qlog_stage_context(), sizeof(QlogTakenNode));
-}
-
-static void
-stage_free_taken(RBTNode *node, void *arg)
-{
-	(void) arg;
-	pfree(node);
-}
-
 /* Return one of the taken ranges that overlap this one, or NULL. */
 static QlogTakenNode *
 stage_find_taken(QlogTaken range)
@@ -286,15 +303,8 @@ stage_add_taken(QlogTaken range)
 	QlogTakenNode model = {.taken = range, .take = qlog_stage.takes++};
 	bool		added;
 
-	if (stage_find_taken(range) != NULL)
-		elog(ERROR, "a dead letter is removed twice");
 	if (qlog_stage.taken_index == NULL)
-	{
-		MemoryContext caller = MemoryContextSwitchTo(qlog_stage_context());
-
-		qlog_stage.taken_index = rbt_create(sizeof(QlogTakenNode), stage_compare_taken, NULL, stage_alloc_taken, stage_free_taken, NULL);
-		MemoryContextSwitchTo(caller);
-	}
+		qlog_stage.taken_index = stage_make_index(sizeof(QlogTakenNode), stage_compare_taken);
 	qlog_stage.taken = qlog_stage_grow(qlog_stage.taken, qlog_stage.ntaken, &qlog_stage.maxtaken,
 									   sizeof(QlogTaken), 8);
 	(void) rbt_insert(qlog_stage.taken_index, &model.node, &added);
