@@ -77,7 +77,7 @@ DECLARE
 BEGIN
     IF on_failure NOT IN ('hold', 'continue', 'stop') THEN
         RAISE invalid_parameter_value
-            USING MESSAGE = format('invalid value for "on_failure": "%s"', on_failure),
+            USING MESSAGE = format('invalid value for "on_failure": "%s"', left(on_failure, 200)),
                   HINT = 'Give "hold", "continue" or "stop".';
     END IF;
 

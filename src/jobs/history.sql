@@ -174,7 +174,7 @@ DECLARE
     names pg_catalog.text[];
 BEGIN
     IF kind NOT IN ('event', 'any', 'sleep', 'retry', 'none') THEN
-        RAISE invalid_parameter_value USING MESSAGE = format('invalid value for "kind": "%s"', kind),
+        RAISE invalid_parameter_value USING MESSAGE = format('invalid value for "kind": "%s"', left(kind, 200)),
             HINT = 'Give "event", "any", "sleep", "retry" or "none".';
     END IF;
     PERFORM use_queue(queue, 'read') WHERE queue IS NOT NULL;

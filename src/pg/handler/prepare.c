@@ -30,6 +30,7 @@
 #include "utils/typcache.h"
 #include "utils/varlena.h"
 
+#include "pg/base/args.h"
 #include "pg/base/compat.h"
 #include "pg/base/row.h"
 #include "pg/catalog/extension.h"
@@ -177,7 +178,7 @@ qlog_prepare_find(text *name)
 	if (all == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_FUNCTION),
-				 errmsg("function \"%s\" does not exist", given),
+				 errmsg("function \"%s\" does not exist", qlog_excerpt(given)),
 				 errhint("Create the function first, or give its schema.")));
 	for (FuncCandidateList each = all; each != NULL; each = each->next)
 	{

@@ -19,6 +19,7 @@
 #include "utils/rel.h"
 #include "utils/syscache.h"
 
+#include "pg/base/args.h"
 #include "pg/base/compat.h"
 #include "pg/message/group.h"
 
@@ -31,7 +32,7 @@ queue_missing(const char *name)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_UNDEFINED_TABLE),
-			 errmsg("relation \"" PGMQ_SCHEMA "." TABLE_PREFIX "%s\" does not exist", name),
+			 errmsg("relation \"" PGMQ_SCHEMA "." TABLE_PREFIX "%s\" does not exist", qlog_excerpt(name)),
 			 errhint("Create the queue with pgmq.create().")));
 }
 
@@ -135,7 +136,7 @@ queue_table_of_call(FunctionCallInfo fcinfo, Form_pg_class found)
 	if (strpbrk(name, "$;'") != NULL || strstr(name, "--") != NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_RAISE_EXCEPTION),
-				 errmsg("queue name \"%s\" has invalid characters", name),
+				 errmsg("queue name \"%s\" has invalid characters", qlog_excerpt(name)),
 				 errhint("A name cannot contain $, ;, ' or --.")));
 	if (strlen(name) >= sizeof(table) - strlen(TABLE_PREFIX))
 		queue_missing(name);

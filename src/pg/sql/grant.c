@@ -11,6 +11,7 @@
 #include "miscadmin.h"
 #include "utils/builtins.h"
 
+#include "pg/base/args.h"
 #include "pg/catalog/alter.h"
 #include "pg/catalog/longer_form.h"
 #include "pg/shared/gate.h"
@@ -44,7 +45,7 @@ grant_parse_privilege(const char *name, bool with_all)
 		return QLOG_PRIVILEGES;
 	ereport(ERROR,
 			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-			 errmsg("unrecognized queue privilege: \"%s\"", name),
+			 errmsg("unrecognized queue privilege: \"%s\"", qlog_excerpt(name)),
 			 with_all ? errhint("Valid privileges are: push, pop, manage, all.") :
 			 errhint("Valid privileges are: push, pop, manage.")));
 	return 0;

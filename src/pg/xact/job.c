@@ -28,6 +28,7 @@
 #include "utils/resowner.h"
 #include "utils/timestamp.h"
 
+#include "pg/base/args.h"
 #include "pg/base/compat.h"
 #include "pg/xact/job_locks.h"
 
@@ -177,7 +178,7 @@ job_settle_locks(const char *value)
 	else
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("invalid value for parameter \"%s\": \"%s\"", LOCKS, value),
+				 errmsg("invalid value for parameter \"%s\": \"%s\"", LOCKS, qlog_excerpt(value)),
 				 errhint("Give keep or release.")));
 	job_follow_locks();
 }
@@ -390,7 +391,7 @@ job_kind_of(const char *value)
 	}
 	ereport(ERROR,
 			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-			 errmsg("invalid value for parameter \"%s\": \"%s\"", SETTING, value),
+			 errmsg("invalid value for parameter \"%s\": \"%s\"", SETTING, qlog_excerpt(value)),
 			 errhint("Give on, keep_settings, unguarded or keep_settings_unguarded. The mark ends with the transaction.")));
 	pg_unreachable();
 }
