@@ -18,6 +18,7 @@
 #   STEADY_SECS        the length of the case "steady" (600)
 #   STEADY_RATE        its messages a second (12000)
 #   LARGEST            the size in the cases of long queues and many keys (1000000)
+#   GAPS, SCALE, SEED  the rows of the case "gaps", a factor for their sizes, and their seed (all, 1, 1)
 #   BENCH_DIR          where the results go (build/bench); "python3 test/bench/page.py DIR" writes the pages from them
 set -u
 [ -z "${QLOG_PGMQ_SQL:-}" ] || QLOG_PGMQ_SQL=$(realpath -e "$QLOG_PGMQ_SQL") || exit 1
@@ -56,7 +57,7 @@ if [[ $cases == *worker* ]]; then
   chmod -R a+rX "$private"
 fi
 
-if [[ $cases != *worker* && ($cases == *calls* || $cases == *single_pushes* || $cases == *bulk*) ]]; then
+if [[ $cases != *worker* && ($cases == *calls* || $cases == *single_pushes* || $cases == *bulk* || $cases == *gaps*) ]]; then
   command -v npm >/dev/null || ../lib/deps.sh only npm || exit 1
   npm install --silent --no-audit --ignore-scripts --install-links --prefix "$private" pg@8 "$top/src/clients/node" && chmod -R a+rX "$private" || exit 1
 fi
@@ -93,7 +94,7 @@ jit = off
 CONF
 commit=$(git describe --always --dirty 2>/dev/null)
 settings=()
-for name in SECS REPS STEADY_SECS STEADY_RATE LARGEST QLOG_NODE QLOG_BROKERS; do
+for name in SECS REPS STEADY_SECS STEADY_RATE LARGEST QLOG_NODE QLOG_BROKERS GAPS SCALE SEED; do
   [ -z "${!name:-}" ] || settings+=("$name=${!name}")
 done
 
