@@ -162,8 +162,8 @@ plan_add_path(RelOptInfo *rel, const ViewKey *key, ParamPathInfo *join)
 	path->path.rows = join == NULL ? rel->rows : join->ppi_rows;
 
 	/*
-	 * Nobody knows how many rows a queue has in such a view. A cheap guess would let a loop replace
-	 * a hash join that also compares other columns.
+	 * Nobody knows how many rows a queue has in such a view. A cheap guess would let a loop
+	 * replace a hash join that also compares other columns.
 	 */
 	path->path.total_cost = key->has_many_rows ? MANY_ROWS_SHARE * rel->tuples * cpu_tuple_cost : cpu_operator_cost;
 	path->flags = CUSTOMPATH_SUPPORT_PROJECTION;

@@ -9,7 +9,7 @@ use QlogWire;
 use Test::More;
 
 srand($ENV{SEED} // 1);
-my $node = QlogNode->started('main', allows_streaming => 1, conf => ["qlog.segment_size = '1MB'"]);
+my $node = QlogNode->started('main', init => { allows_streaming => 1 }, conf => ["qlog.segment_size = '1MB'"]);
 
 $node->sql(
 	q{create role pusher; select queue_create('q', '{"retry_delay": "1 h"}'), queue_subscribe('q', ''), queue_subscribe('q', 'g'), queue_grant('q', 'pusher', 'push');
@@ -95,7 +95,7 @@ foreach my $round ('before', 'after')
 	$node->start;
 	$session = QlogWire->to($node);
 }
-is_deeply([ sort keys %states ], [qw(dead delayed leased ready retrying)], "the $rows rows had every state");
+is_deeply([ sort keys %states ], [qw(dead delayed leased ready retrying uncommitted)], "the $rows rows had every state");
 
 my $standby = $node->synchronous_standby('standby');
 $node->sql("select queue_push('q', '1', dedup_id => 'newest')");

@@ -10,13 +10,13 @@ use Test::More;
 
 srand($ENV{SEED} // 1);
 QlogNode::plain_layout();
-my $node = QlogNode->started('main', allows_streaming => 1, conf => ["qlog.history_interval = '1s'"]);
+my $node = QlogNode->started('main', init => { allows_streaming => 1 }, conf => ["qlog.history_interval = '1s'"]);
 
 # More queues than a scan looks up singly, and one with more leases in each group than a walk takes at a time.
 $node->sql(
 	q{create role pusher login; create role watcher login in role pg_monitor;
 	create function nothing(json) returns void language sql as 'select';
-	select queue_create('q' || i, '{"max_messages": 1000, "retry_delay": "1 h"}'), queue_subscribe('q' || i, ''), queue_subscribe('q' || i, 'g') from generate_series(1, 70) i;
+	select queue_create('q' || i, '{"max_bytes": "1 GB", "retry_delay": "1 h"}'), queue_subscribe('q' || i, ''), queue_subscribe('q' || i, 'g') from generate_series(1, 70) i;
 	select queue_push('q' || i % 70 + 1, '1', 'k' || i % 3) from generate_series(1, 420) i;
 	select queue_push('q1', '1') from generate_series(1, 300);
 	select queue_grant('q' || i, 'pusher', 'push') from generate_series(1, 70, 2) i;
