@@ -109,6 +109,9 @@ export const Action = v.variant('kind', [
   v.strictObject({ kind: v.picklist(['release', 'terminate']), queue, lease: v.pipe(v.string(), v.digits()) }),
   v.strictObject({ kind: v.picklist(['pause', 'resume']), queue, side: v.picklist(['push', 'pop', 'both']), skip_unaffected }),
 
+  // Without a group, this holds for all.
+  v.strictObject({ kind: v.picklist(['pause-key', 'resume-key']), queue, key: v.string(), group: v.optional(v.string()) }),
+
   // The retries of these `groups` become due.
   v.strictObject({ kind: v.literal('end-back-off'), queue, groups: v.array(v.string()) }),
   v.strictObject({ kind: v.picklist(['pause-schedule', 'resume-schedule', 'run-schedule']), queue, name: v.string(), skip_unaffected }),

@@ -247,6 +247,34 @@ export function PauseDialog({ queue: { queue, paused }, kind }: { queue: Queue; 
   );
 }
 
+interface OfKey { queue: Queue; partition: string; group?: string }
+
+function KeyDialog({ queue, partition, group, kind }: OfKey & { kind: 'pause' | 'resume' }): ReactElement {
+  const groups = queue.groups.length > 1 && (group === undefined ? ' in all groups' : <> in the group <b><Name name={group} /></b></>);
+  const key = <>the key <b><Name name={partition} empty="of the messages without one" /></b>{groups}</>;
+  const action = { kind: `${kind}-key`, queue: queue.queue, key: partition, group } as const;
+  return kind === 'pause' ? (
+    <ActionDialog title="Pause the key" action={action} verb={() => 'Pause the key'} done={() => 'The key was paused.'}
+      unchanged={({ touched }) => touched === 0 && 'the key was paused already'}
+      effect={(n) => <>No job of {key} will start until you resume it. This holds back <b>{messages(n)}</b>, and those that are pushed later.</>} />
+  ) : (
+    <ActionDialog title="Resume the key" action={action} needsMessages verb={() => 'Resume the key'}
+      done={({ touched }) => `The key was resumed, and ${messages(touched)} made due.${pauseNote(queue)}`}
+      unchanged={({ touched }) => touched === 0 && 'no job of the key is paused or waits for a retry any more'}
+      effect={(n) => (
+        <><b>{messages(n)}</b> of {key} will be due at once: the paused job, and each that waits for a retry, whatever its error.{pauseNote(queue)}</>
+      )} />
+  );
+}
+
+/** Pauses a key, or resumes one that is paused, refused or waits for a retry. Without a group, that holds for all. It needs the privilege manage. */
+export function KeyButton({ kind, ...key }: OfKey & { kind: 'pause' | 'resume' }): ReactNode {
+  const open = useDialog();
+  return key.queue.may.manage && (
+    <Button size="compact-xs" variant="default" onClick={() => open(<KeyDialog kind={kind} {...key} />)}>{kind === 'pause' ? 'Pause key' : 'Resume key'}</Button>
+  );
+}
+
 /** A lease whose pop has not committed ends only with its session. */
 export function LeaseDialog({ queue, lease }: { queue: string; lease: Lease }): ReactElement {
   const session = lease.in_transaction;

@@ -18,6 +18,9 @@ export const pushedBy = (time: string): Sql => sql`\n  AND message_id IS NOT NUL
 export const changedMeanwhile = (): Trouble =>
   new Trouble({ kind: 'failed', title: 'The messages have changed since they were counted', hint: 'Check the new count, and confirm it again. If consumers keep changing them, pause the queue or select messages.' });
 
+export const moreThanCounted = (): Trouble =>
+  new Trouble({ kind: 'failed', title: 'More messages match than were counted', hint: 'Check the new count, and confirm it again.' });
+
 /**
  * Runs a change, and selects `totals` of the rows that it returns.
  * Other sessions see the name of a session at once, so it can tell how far the statement is.

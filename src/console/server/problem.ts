@@ -72,7 +72,8 @@ export function problemOf(error: unknown): Problem {
     case '57P03':
       return { kind: 'service', title: 'qlog is starting', ...told };
     case '55000':
-      // A paused queue has this code too, and concerns only the action that met it.
+      // A key that cannot be paused and a paused queue have this code too, and concern only the action that met them.
+      if (error.message.startsWith('cannot pause')) return { kind: 'failed', title: 'The key cannot be paused', ...told };
       return /paused/.test(error.message) ? { kind: 'failed', title: 'The queue is paused', ...told } : { kind: 'service', title: 'qlog is out of service', ...told };
     default:
       return { kind: 'failed', title: 'PostgreSQL reports an error', ...told };

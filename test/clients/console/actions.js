@@ -222,6 +222,22 @@ run({
     }
   },
 
+  async 'a key is paused and resumed, for all groups or for one'({ act }) {
+    await twoGroups();
+    await fill(queue, 1, 2, 'ann');
+    const change = async (kind, count, more) => {
+      const { touched, problem } = await act({ kind, queue, key: 'ann', ...more }, count);
+      return problem?.title ?? touched;
+    };
+    assert.deepEqual([await change('pause-key', 2, { group: 'audit' }), await change('pause-key', 4), await change('pause-key', 4)], [1, 1, 0]);
+    assert.equal(await states(), '1:paused 2:ready audit:1:paused audit:2:ready');
+    assert.equal(await change('pause-key', 0, { key: 'nobody' }), 'The key cannot be paused');
+    assert.equal(await change('resume-key', 1), 'More messages match than were counted');
+    assert.equal(await change('resume-key', 1, { group: '' }), 1);
+    assert.equal(await sql("SELECT payload FROM queue_pop('jobs', 9)"), '1 2');
+    assert.equal(await states("consumer_group = 'audit'"), 'audit:1:paused audit:2:ready');
+  },
+
   async 'options are changed and reset together, and retention says what it may remove'() {
     await sql(`SELECT queue_create('jobs', '{"lease": "5 min"}')`);
     await fill(queue, 1, 4);

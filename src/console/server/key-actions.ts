@@ -1,0 +1,40 @@
+// Pauses and resumes one key, for one consumer group or for all.
+import type { Job } from '../common/answers';
+import type { Action } from '../common/requests';
+import { moreThanCounted } from './counted';
+import type { Transaction } from './database';
+import { Sql, sql } from './sql';
+
+export type KeyAction = Extract<Action, { kind: 'pause-key' | 'resume-key' }>;
+
+export const isOfKey = (action: Action): action is KeyAction => action.kind === 'pause-key' || action.kind === 'resume-key';
+
+/** The condition for the key's rows in qlog_messages. */
+export const ofKey = ({ queue, key, group }: KeyAction): Sql =>
+  sql`queue = ${queue} AND partition = ${key}${group === undefined ? sql`` : sql` AND consumer_group = ${group}`}`;
+
+export function keyStatement({ qlog }: Transaction, { kind, queue, key, group }: KeyAction): Sql {
+  const call = kind === 'pause-key' ? sql`queue_pause` : sql`queue_resume`;
+  return sql`SELECT ${qlog}.${call}(${queue}::text, partition => ${key}::text${group === undefined ? sql`` : sql`, consumer_group => ${group}::text`})`;
+}
+
+const pausedGroups = ({ qlog }: Transaction, action: KeyAction): Sql =>
+  sql`SELECT count(DISTINCT consumer_group) FROM ${qlog}.qlog_messages WHERE ${ofKey(action)} AND state = 'paused'`;
+
+/** The messages that a pause holds back, or those that a resume makes due. */
+export function keyCount({ qlog }: Transaction, action: KeyAction): Sql {
+  const which = action.kind === 'pause-key' ? sql`state IN ('ready', 'retrying', 'paused')` : sql`state IN ('paused', 'retrying') AND visible_at > now()`;
+  return sql`SELECT count(*) FROM ${qlog}.qlog_messages WHERE ${ofKey(action)} AND ${which}`;
+}
+
+/** The calls return nothing, so the rows before and after them tell what they have done: the groups paused, or the messages made due. */
+export async function changeKey(tx: Transaction, action: KeyAction, counted: number, job: Job): Promise<void> {
+  const countOf = async (query: Sql): Promise<number> => (await tx.row<{ count: number }>(query)).count;
+  const pauses = action.kind === 'pause-key';
+  const before = await countOf(pauses ? pausedGroups(tx, action) : keyCount(tx, action));
+  const statement = keyStatement(tx, action);
+  job.sql += `${statement.shown()}\n`;
+  await tx.rows(statement);
+  if (!pauses && before > counted) throw moreThanCounted();
+  job.touched = pauses ? await countOf(pausedGroups(tx, action)) - before : before;
+}
