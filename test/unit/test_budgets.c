@@ -311,7 +311,9 @@ test_backlog_behind_many_sleeping_keys(void)
 	CHECK_U64(whole_block(last).reason, QC_BLOCK_NONE);
 	CHECK_U64(overdue_partition(&(QcOverdue) {.any_message = true}), last);
 	machine_push(&m, 1, last, 1);
-	CHECK_U64(overdue_partition(&(QcOverdue) {0}), last);
+
+	/* The new message waits behind a snooze, and so for no consumer. */
+	CHECK_U64(overdue_partition(&(QcOverdue) {0}), 0);
 	CHECK_U64(whole_block(last).reason, QC_BLOCK_DELAY);
 	retaining_end();
 }

@@ -43,7 +43,7 @@ async def push(db: object) -> None:
     await orders.push_async(db, 1)  # refused
     await mails.push_batch_async(db, [Order(1)])  # refused
     pause_queue(db, "orders", side="all")  # refused
-    pause_queue(db, orders)  # refused
+    pause_queue(db, orders, partition="acme")
     pause_queue(db, orders, side="pop")
     flow_open(db, "orders", [])
     flow_open(db, mails, Mail(to="ann"))
