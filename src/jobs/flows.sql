@@ -261,12 +261,12 @@ DECLARE
 BEGIN
     SELECT opened_at <> now() INTO was_opened_earlier FROM flows
     WHERE flow_id = flow AND state = 'open' AND stopped_by IS NULL FOR KEY SHARE;
-
-    -- A flow that was committed without members is over, even if upkeep has not seen it yet.
-    IF NOT FOUND OR (was_opened_earlier AND NOT EXISTS (SELECT FROM members WHERE flow_id = flow))
-    THEN
+    IF NOT FOUND THEN
         PERFORM refuse_member(flow);
     ELSIF was_opened_earlier THEN
+        -- A flow that was committed without members is over, even if upkeep has not seen it yet.
+        PERFORM refuse_member(flow) WHERE NOT EXISTS (SELECT FROM members WHERE flow_id = flow);
+
         -- Others can still cancel or stop the flow. This note fires commit_adding at COMMIT.
         INSERT INTO notes (kind, subject) VALUES ('adding', flow) ON CONFLICT DO NOTHING;
     END IF;
@@ -326,12 +326,14 @@ DECLARE
     own_id int;
     group_names pg_catalog.text[];
     ids pg_catalog.uuid[];
+    member_id pg_catalog.uuid;
 BEGIN
     PERFORM begin_adding(flow_id);
-    IF EXISTS (SELECT FROM unnest(headers) AS h WHERE json_typeof(h::json) <> 'object') THEN
-        RAISE invalid_parameter_value
-            USING MESSAGE = 'the headers of a member must be a JSON object';
-    ELSIF headers IS NOT NULL THEN
+    IF headers IS NOT NULL THEN
+        IF EXISTS (SELECT FROM unnest(headers) AS h WHERE json_typeof(h::json) <> 'object') THEN
+            RAISE invalid_parameter_value
+                USING MESSAGE = 'the headers of a member must be a JSON object';
+        END IF;
         marked := ARRAY(SELECT with_header(h::json, 'qlog_flow', flow_id::text)
                         FROM unnest(headers) AS h);
     END IF;
@@ -359,7 +361,9 @@ BEGIN
     FROM unnest(ids, partitions, dedup_ids) AS j (id, partition, dedup_id), unnest(group_names) AS g
     WHERE g = coalesce(consumer_group, g)
     ON CONFLICT DO NOTHING;
-    RETURN QUERY SELECT unnest(ids);
+    FOREACH member_id IN ARRAY ids LOOP
+        RETURN NEXT member_id;
+    END LOOP;
 END $$;
 COMMENT ON FUNCTION @extschema@.flow_push_batch(
     uuid, text, text[], text[], text[], text[], timestamptz, interval, interval, text, text) IS
@@ -372,7 +376,8 @@ CREATE FUNCTION @extschema@.flow_push(
     ttl interval DEFAULT NULL, on_duplicate text DEFAULT NULL, consumer_group text DEFAULT NULL)
 RETURNS uuid
 RETURN (SELECT @extschema@.flow_push_batch(
-    flow_id, queue, ARRAY[payload::text], ARRAY[partition], ARRAY[dedup_id], ARRAY[headers::text],
+    flow_id, queue, ARRAY[payload::text], ARRAY[partition], ARRAY[dedup_id],
+    CASE WHEN headers IS NOT NULL THEN ARRAY[headers::text] END,
     deliver_at, delay, ttl, on_duplicate, consumer_group));
 COMMENT ON FUNCTION @extschema@.flow_push(
     uuid, text, json, text, text, json, timestamptz, interval, interval, text, text) IS

@@ -8,8 +8,10 @@
  */
 #include "pg/jobs/tables.h"
 
+#include "access/xact.h"
 #include "catalog/pg_type.h"
 #include "miscadmin.h"
+#include "utils/uuid.h"
 
 #include "pg/catalog/acl.h"
 #include "pg/catalog/list.h"
@@ -64,14 +66,36 @@ qlog_jobs_send(PG_FUNCTION_ARGS)
 	return checked_answer_is(again, "over") || checked_answer_is(again, "unknown") ? again : answer;
 }
 
+/* Who has passed check_adding() last, and for which flow. */
+static struct
+{
+	FullTransactionId xid;		/* of the subtransaction, which has locked the flow */
+	Oid			role;
+	pg_uuid_t	flow;
+}			last_adder;
+
+static bool
+checked_is_last_adder(NullableDatum flow)
+{
+	return !flow.isnull && last_adder.role == GetUserId() && FullTransactionIdIsValid(last_adder.xid) &&
+		FullTransactionIdEquals(last_adder.xid, GetCurrentFullTransactionIdIfAny()) &&
+		memcmp(&last_adder.flow, DatumGetUUIDP(flow.value), sizeof(pg_uuid_t)) == 0;
+}
+
 /* SQL function _qlog_jobs.begin_adding(flow). */
 Datum
 qlog_jobs_begin_adding(PG_FUNCTION_ARGS)
 {
 	const Oid	type = UUIDOID;
 
-	(void) qlog_jobs_call("check_adding", 1, &type, fcinfo->args);
-	return qlog_jobs_call("keep_flow_open", 1, &type, fcinfo->args).value;
+	/* Further members need no check here, because the view members_to_add checks the role too. */
+	if (!checked_is_last_adder(fcinfo->args[0]))
+		(void) qlog_jobs_call("check_adding", 1, &type, fcinfo->args);
+	(void) qlog_jobs_call("keep_flow_open", 1, &type, fcinfo->args);
+	last_adder.xid = GetCurrentFullTransactionIdIfAny();
+	last_adder.role = GetUserId();
+	last_adder.flow = *PG_GETARG_UUID_P(0);
+	PG_RETURN_VOID();
 }
 
 /*
