@@ -5,7 +5,7 @@ import sys
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from gap_sides import Side, Work, order, scaled
 from measure import NODE_PROGRAM
@@ -241,9 +241,16 @@ def flow_members(side: Side, in_batch: bool) -> Work:
 # The packages
 
 
+def run_in_new_session(statement: str, calls: list[list[Any]]) -> int:
+    import psycopg
+
+    with psycopg.connect(autocommit=True, user="app", prepare_threshold=None) as db:
+        return len([db.execute(statement, values) for values in calls])
+
+
 def package_calls(side: Side, package: str, function: str) -> Work:
-    """The table's statements are not prepared, as those of the packages are not."""
-    n = scaled(200)
+    """Both sides begin with a new session, and prepare no statement."""
+    n = scaled(1000)
     if function == "queue_counts":
         fill_queues(side)
     else:
@@ -259,7 +266,7 @@ def package_calls(side: Side, package: str, function: str) -> Work:
     }[function]
     if not side.is_qlog:
         side.needs_vacuum = function == "job_cancel"
-        return lambda: len([side.db.execute(theirs, values, prepare=False) for values in calls])
+        return partial(run_in_new_session, theirs, calls)
     command = [sys.executable, str(HERE / "gaps_python.py")] if package == "Python" else [NODE_PROGRAM, str(HERE / "gaps_node.mjs")]
     return lambda: int(subprocess.run([*command, function], input=json.dumps(calls), text=True, check=True, stdout=subprocess.PIPE).stdout)
 

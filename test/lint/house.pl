@@ -27,7 +27,6 @@ my %retired = (
 	board => 'registry',
 	crew => 'worker pool',
 	setback => 'transient failure',
-	refusal => 'refused start',
 	map { $_ => 'credit' } qw(promise promised unpromise unreserve coming));
 
 my @rooms = text_of('doc/architecture.md') =~ m{^\| \[([\w/]+)\]\(\.\./src/\1/README\.md\)}mg;

@@ -32,6 +32,9 @@ extern uint64_t qc_id_number(const uint8_t id[QC_ID_SIZE]);
 /* Turn an id into a numbered one with the same time. */
 extern void qc_id_set_number(uint8_t id[QC_ID_SIZE], uint64_t number);
 
+/* Return the key under which an index lists an id. */
+extern uint64_t qc_ids_key(const uint8_t id[QC_ID_SIZE]);
+
 /* Make an id that has this number, and so the same key in an index as the message's own id. */
 extern void qc_id_for_number(uint8_t id[QC_ID_SIZE], uint64_t number);
 

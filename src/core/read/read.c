@@ -12,7 +12,7 @@
 #include <string.h>
 
 #include "core/dir/salt.h"
-#include "core/read/id_index.h"
+#include "core/format/number.h"
 
 #define PLACES_FROM 32			/* messages of a record; fewer are walked from the first */
 

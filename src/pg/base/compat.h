@@ -338,6 +338,8 @@ qlog_all_settings(int *count)
 #define QLOG_CONST_SINCE_19
 #endif
 
+#define QLOG_HAS_INFINITE_INTERVALS (PG_VERSION_NUM >= 170000)
+
 /*
  * The tables that a plan writes, which version 19 keeps in a set instead of a list. A walk over them begins at the place
  * -1, and ends at a negative one. QLOG_PLAN_TARGET gives the index in the range table for a place.

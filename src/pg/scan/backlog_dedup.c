@@ -16,6 +16,7 @@
 #define LOOKUP_COST		100		/* besides the messages of the record that it reads */
 #define LOG_PER_BACKLOG 8		/* a log that is larger than so many backlogs is not worth an index */
 
+/* The look-ups of one scan. */
 typedef struct Lookups
 {
 	uint64		walk_cost;

@@ -8,6 +8,7 @@
 #include "utils/timestamp.h"
 
 #include "pg/base/args.h"
+#include "pg/base/compat.h"
 
 PG_FUNCTION_INFO_V1(qlog_interval_in);
 
@@ -15,14 +16,12 @@ PG_FUNCTION_INFO_V1(qlog_interval_in);
 Datum
 qlog_interval_in(PG_FUNCTION_ARGS)
 {
-#if PG_VERSION_NUM < 170000
-	if (pg_strcasecmp(PG_GETARG_CSTRING(0), "infinity") == 0)
+	if (!QLOG_HAS_INFINITE_INTERVALS && pg_strcasecmp(PG_GETARG_CSTRING(0), "infinity") == 0)
 	{
 		Interval   *infinite = qlog_interval_make(0);
 
 		infinite->month = QLOG_INFINITE_MONTHS;
 		PG_RETURN_INTERVAL_P(infinite);
 	}
-#endif
 	PG_RETURN_INTERVAL_P(qlog_interval_parse(PG_GETARG_CSTRING(0), NULL));
 }

@@ -131,7 +131,7 @@ plan_values(PlannerInfo *root, const RelOptInfo *rel, const ViewKey *key, const 
 }
 
 static Plan *
-plan_make(PlannerInfo *root, RelOptInfo *rel, CustomPath *path, List *columns, List *conditions, List *children)
+plan_make_lookup(PlannerInfo *root, RelOptInfo *rel, CustomPath *path, List *columns, List *conditions, List *children)
 {
 	const ViewKey *key = &keys[linitial_int(path->custom_private)];
 	CustomScan *scan = makeNode(CustomScan);
@@ -148,10 +148,10 @@ plan_make(PlannerInfo *root, RelOptInfo *rel, CustomPath *path, List *columns, L
 	return &scan->scan.plan;
 }
 
-static const CustomPathMethods path_methods = {.CustomName = QLOG_VIEW_SCAN_NAME, .PlanCustomPath = plan_make};
+static const CustomPathMethods path_methods = {.CustomName = QLOG_VIEW_SCAN_NAME, .PlanCustomPath = plan_make_lookup};
 
 static void
-plan_add_path(RelOptInfo *rel, const ViewKey *key, ParamPathInfo *join)
+plan_add_lookup(RelOptInfo *rel, const ViewKey *key, ParamPathInfo *join)
 {
 	CustomPath *path = makeNode(CustomPath);
 
@@ -201,7 +201,7 @@ plan_add_joins(PlannerInfo *root, RelOptInfo *rel, const ViewKey *key)
 		/* The planner chooses the conditions of such a scan itself. */
 		join = get_baserel_parampathinfo(root, rel, outer);
 		if (plan_values(root, rel, key, join->ppi_clauses) != NULL)
-			plan_add_path(rel, key, join);
+			plan_add_lookup(rel, key, join);
 	}
 }
 
@@ -253,7 +253,7 @@ plan_add_paths(PlannerInfo *root, RelOptInfo *rel, Index index, RangeTblEntry *e
 			continue;
 		if (plan_values(root, rel, key, rel->baserestrictinfo) != NULL)
 		{
-			plan_add_path(rel, key, NULL);
+			plan_add_lookup(rel, key, NULL);
 			return;
 		}
 		plan_add_joins(root, rel, key);

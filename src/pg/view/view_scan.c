@@ -34,20 +34,21 @@ typedef struct Kept
 	char		status;
 } Kept;
 
-static uint32 scan_hash(const ViewScan *scan, Datum value);
-static bool scan_is_equal(const ViewScan *scan, Datum a, Datum b);
+static uint32 view_hash(const ViewScan *scan, Datum value);
+static bool view_is_equal(const ViewScan *scan, Datum a, Datum b);
 
 #define SH_PREFIX kept
 #define SH_ELEMENT_TYPE Kept
 #define SH_KEY_TYPE Datum
 #define SH_KEY value
-#define SH_HASH_KEY(table, key) scan_hash((table)->private_data, key)
-#define SH_EQUAL(table, a, b) scan_is_equal((table)->private_data, a, b)
+#define SH_HASH_KEY(table, key) view_hash((table)->private_data, key)
+#define SH_EQUAL(table, a, b) view_is_equal((table)->private_data, a, b)
 #define SH_SCOPE static inline
 #define SH_DECLARE
 #define SH_DEFINE
 #include "lib/simplehash.h"
 
+/* The state of one scan in the executor. */
 struct ViewScan
 {
 	CustomScanState base;
@@ -75,26 +76,26 @@ struct ViewScan
 };
 
 static int
-scan_value_length(const ViewScan *scan)
+view_value_length(const ViewScan *scan)
 {
 	return scan->is_by_lease ? (int) sizeof(int64) : -1;
 }
 
 static uint32
-scan_hash(const ViewScan *scan, Datum value)
+view_hash(const ViewScan *scan, Datum value)
 {
-	return datum_image_hash(value, scan->is_by_lease && FLOAT8PASSBYVAL, scan_value_length(scan));
+	return datum_image_hash(value, scan->is_by_lease && FLOAT8PASSBYVAL, view_value_length(scan));
 }
 
 static bool
-scan_is_equal(const ViewScan *scan, Datum a, Datum b)
+view_is_equal(const ViewScan *scan, Datum a, Datum b)
 {
-	return datum_image_eq(a, b, scan->is_by_lease && FLOAT8PASSBYVAL, scan_value_length(scan));
+	return datum_image_eq(a, b, scan->is_by_lease && FLOAT8PASSBYVAL, view_value_length(scan));
 }
 
 /* Compute the wanted values, in the current memory context. NULL equals nothing, and is left out. */
 static QlogAsked
-scan_ask(ViewScan *scan)
+view_ask(ViewScan *scan)
 {
 	QlogAsked	asked = {.is_by_lease = scan->is_by_lease};
 	bool		is_null;
@@ -104,7 +105,7 @@ scan_ask(ViewScan *scan)
 
 	if (is_null)
 		return asked;
-	deconstruct_array(DatumGetArrayTypePCopy(array), scan->is_by_lease ? INT8OID : TEXTOID, scan_value_length(scan), scan->is_by_lease && FLOAT8PASSBYVAL,
+	deconstruct_array(DatumGetArrayTypePCopy(array), scan->is_by_lease ? INT8OID : TEXTOID, view_value_length(scan), scan->is_by_lease && FLOAT8PASSBYVAL,
 					  scan->is_by_lease ? TYPALIGN_DOUBLE : TYPALIGN_INT, &asked.values, &nulls, &count);
 	for (int i = 0; i < count; i++)
 	{
@@ -116,7 +117,7 @@ scan_ask(ViewScan *scan)
 
 /* Call the function for these values, or for all with NULL. */
 static Tuplestorestate *
-scan_call(ViewScan *scan, QlogAsked *asked)
+view_call(ViewScan *scan, QlogAsked *asked)
 {
 	scan->calls++;
 	scan->function->func.fn_extra = asked;
@@ -125,14 +126,14 @@ scan_call(ViewScan *scan, QlogAsked *asked)
 
 /* Return the entry of a value. A new one awaits the rows of the last call. */
 static Kept *
-scan_entry(ViewScan *scan, Datum value)
+view_entry(ViewScan *scan, Datum value)
 {
 	bool		found;
 	Kept	   *entry = kept_insert(scan->kept, value, &found);
 
 	if (!found)
 	{
-		entry->value = datumCopy(value, scan->is_by_lease && FLOAT8PASSBYVAL, scan_value_length(scan));
+		entry->value = datumCopy(value, scan->is_by_lease && FLOAT8PASSBYVAL, view_value_length(scan));
 		entry->rows = NIL;
 		entry->call = scan->calls;
 		entry->pass = 0;
@@ -142,18 +143,18 @@ scan_entry(ViewScan *scan, Datum value)
 
 /* Keep the result of the last call, and end it. A value keeps the rows that it had, so that all passes agree. */
 static void
-scan_keep(ViewScan *scan, const QlogAsked *asked, Tuplestorestate *rows)
+view_keep(ViewScan *scan, const QlogAsked *asked, Tuplestorestate *rows)
 {
 	MemoryContext caller = MemoryContextSwitchTo(scan->base.ss.ps.state->es_query_cxt);
 
 	for (int i = 0; asked != NULL && i < asked->count; i++)
-		(void) scan_entry(scan, asked->values[i]);
+		(void) view_entry(scan, asked->values[i]);
 	tuplestore_rescan(rows);
 	while (tuplestore_gettupleslot(rows, true, false, scan->row))
 	{
 		bool		is_null;
 		Datum		value = slot_getattr(scan->row, scan->column, &is_null);
-		Kept	   *entry = is_null ? NULL : asked == NULL ? scan_entry(scan, value) : kept_lookup(scan->kept, value);
+		Kept	   *entry = is_null ? NULL : asked == NULL ? view_entry(scan, value) : kept_lookup(scan->kept, value);
 
 		CHECK_FOR_INTERRUPTS();
 		if (entry != NULL && entry->call == scan->calls)
@@ -166,15 +167,15 @@ scan_keep(ViewScan *scan, const QlogAsked *asked, Tuplestorestate *rows)
 
 /* Begin a pass after the first: look the new values up, and list the rows of all wanted ones. */
 static void
-scan_begin_again(ViewScan *scan)
+view_begin_again(ViewScan *scan)
 {
-	QlogAsked	asked = scan_ask(scan);
+	QlogAsked	asked = view_ask(scan);
 	QlogAsked	unknown = {.is_by_lease = scan->is_by_lease, .values = palloc(asked.count * sizeof(Datum))};
 
 	if (scan->kept == NULL)
 	{
 		scan->kept = kept_create(scan->base.ss.ps.state->es_query_cxt, LOOKUPS_MAX, scan);
-		scan_keep(scan, &scan->first_asked, scan->first_rows);
+		view_keep(scan, &scan->first_asked, scan->first_rows);
 		scan->first_rows = NULL;
 	}
 	for (int i = 0; i < asked.count && !scan->has_kept_all; i++)
@@ -186,7 +187,7 @@ scan_begin_again(ViewScan *scan)
 	{
 		QlogAsked  *lookup = scan->calls < LOOKUPS_MAX ? &unknown : NULL;
 
-		scan_keep(scan, lookup, scan_call(scan, lookup));
+		view_keep(scan, lookup, view_call(scan, lookup));
 	}
 	scan->wanted = NIL;
 	for (int i = 0; i < asked.count; i++)
@@ -202,20 +203,20 @@ scan_begin_again(ViewScan *scan)
 }
 
 static void
-scan_begin_pass(ViewScan *scan)
+view_begin_pass(ViewScan *scan)
 {
 	MemoryContext caller = MemoryContextSwitchTo(scan->calls == 0 ? scan->base.ss.ps.state->es_query_cxt : scan->pass_memory);
 
 	scan->pass++;
 	if (scan->calls == 0)
 	{
-		scan->first_asked = scan_ask(scan);
-		scan->first_rows = scan_call(scan, &scan->first_asked);
+		scan->first_asked = view_ask(scan);
+		scan->first_rows = view_call(scan, &scan->first_asked);
 	}
 	else
 	{
 		MemoryContextReset(scan->pass_memory);
-		scan_begin_again(scan);
+		view_begin_again(scan);
 	}
 	scan->has_begun = true;
 	MemoryContextSwitchTo(caller);
@@ -223,7 +224,7 @@ scan_begin_pass(ViewScan *scan)
 
 /* Put the pass's next row into scan->row, or return false. */
 static bool
-scan_fetch(ViewScan *scan)
+view_fetch(ViewScan *scan)
 {
 	List	   *rows;
 
@@ -243,7 +244,7 @@ scan_fetch(ViewScan *scan)
 
 /* ExecScan() is of no use here: while a changed row is checked again, it takes a scan of no relation for a join. */
 static TupleTableSlot *
-scan_next(CustomScanState *node)
+view_next(CustomScanState *node)
 {
 	ViewScan   *scan = (ViewScan *) node;
 	PlanState  *state = &node->ss.ps;
@@ -251,8 +252,8 @@ scan_next(CustomScanState *node)
 	int			ncolumns = slot->tts_tupleDescriptor->natts;
 
 	if (!scan->has_begun)
-		scan_begin_pass(scan);
-	while (scan_fetch(scan))
+		view_begin_pass(scan);
+	while (view_fetch(scan))
 	{
 		CHECK_FOR_INTERRUPTS();
 		ResetExprContext(state->ps_ExprContext);
@@ -271,7 +272,7 @@ scan_next(CustomScanState *node)
 }
 
 static void
-scan_begin(CustomScanState *node, EState *estate, int flags)
+view_begin(CustomScanState *node, EState *estate, int flags)
 {
 	ViewScan   *scan = (ViewScan *) node;
 	const CustomScan *plan = (CustomScan *) node->ss.ps.plan;
@@ -287,7 +288,7 @@ scan_begin(CustomScanState *node, EState *estate, int flags)
 }
 
 static void
-scan_rescan(CustomScanState *node)
+view_rescan(CustomScanState *node)
 {
 	ViewScan   *scan = (ViewScan *) node;
 
@@ -299,7 +300,7 @@ scan_rescan(CustomScanState *node)
 }
 
 static void
-scan_end(CustomScanState *node)
+view_end(CustomScanState *node)
 {
 	ViewScan   *scan = (ViewScan *) node;
 
@@ -310,14 +311,14 @@ scan_end(CustomScanState *node)
 
 static const CustomExecMethods exec_methods = {
 	.CustomName = QLOG_VIEW_SCAN_NAME,
-	.BeginCustomScan = scan_begin,
-	.ExecCustomScan = scan_next,
-	.EndCustomScan = scan_end,
-	.ReScanCustomScan = scan_rescan
+	.BeginCustomScan = view_begin,
+	.ExecCustomScan = view_next,
+	.EndCustomScan = view_end,
+	.ReScanCustomScan = view_rescan
 };
 
 static Node *
-scan_create(CustomScan *plan)
+view_create(CustomScan *plan)
 {
 	ViewScan   *scan = palloc0(sizeof(ViewScan));
 
@@ -327,4 +328,4 @@ scan_create(CustomScan *plan)
 	return (Node *) scan;
 }
 
-const CustomScanMethods qlog_view_scan_methods = {.CustomName = QLOG_VIEW_SCAN_NAME, .CreateCustomScanState = scan_create};
+const CustomScanMethods qlog_view_scan_methods = {.CustomName = QLOG_VIEW_SCAN_NAME, .CreateCustomScanState = view_create};

@@ -40,7 +40,8 @@ function node(cwd, args, variables = {}) {
 const drainTwice = (queue) => `
   const write = ({ db, attempt }) =>
     attempt === 1 ? assert.fail() : db.query("INSERT INTO written VALUES ('${queue}', 1)");
-  await new qlog.Runner({}, { '${queue}': write }, { log() {} }).drain({ skipWaits: true, timeout: null });
+  await new qlog.Runner({}, { '${queue}': write }, { log() {} })
+    .drain({ skipWaits: true, timeout: null });
   const hang = ({ db }) => qlog.push(db, '${queue}', 2).then(() => new Promise(() => {}));
   const pool = new pg.Pool();
   await qlog.push(pool, '${queue}', 2);
