@@ -28,6 +28,9 @@ my %usual = map { $_ => 1 } qw(22004 25006 42501 42602 42622 42704 42939 53100 5
 # The arguments that a signature leaves out, because they replace another one or need a list of queues.
 my %variant = map { $_ => 1 } qw(queues queue_name queue_names fair payload_text payload_json payload_jsonb payload_bytes role_id);
 
+# The functions whose forms exclude each other, so that each has a signature of its own.
+my %has_alternatives = map { $_ => 1 } qw(queue_pause queue_resume);
+
 # The sentences on who sees a view, which the head of its page has once.
 my $usual_readers = qr/\n(?:A role sees the queues on which it has a privilege, and pg_monitor sees all|Only members of pg_monitor may read it)\./;
 
@@ -168,11 +171,11 @@ sub renew_entry
 sub synopsis
 {
 	my ($name) = @_;
-	my @forms = @{ $forms{$name} };
+	my @forms = $has_alternatives{$name} ? reverse @{ $forms{$name} } : @{ $forms{$name} };
 	my $summary = mark_names(comment_of($forms[0]) =~ s/\nErrors: .*//sr =~ s/$usual_readers//r);
 
 	return "*\u$forms[0]{kind}.* $summary\n\n" unless defined $forms[0]{result};
-	return "```text\n" . signature(@forms) . "```\n\n$summary\n\n";
+	return "```text\n" . ($has_alternatives{$name} ? join('', map { signature($_) } @forms) : signature(@forms)) . "```\n\n$summary\n\n";
 }
 
 # Checks the section of one object, and returns it with its generated parts renewed.

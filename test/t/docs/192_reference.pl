@@ -59,10 +59,10 @@ sub call_of
 		$default //= q{'pop'} if $argument eq 'side';
 		push @arguments, "$argument => " . ($argument eq 'to_end' ? 'true' : $default // 'NULL') . "::$type";
 	}
-	return ($name, ($call // 'SELECT ') . "qlog.$name(" . join(', ', @arguments) . ')');
+	return ($signature =~ /^queue_(?:pause|resume)\(.*partition/ ? "$name of a partition" : $name, ($call // 'SELECT ') . "qlog.$name(" . join(', ', @arguments) . ')');
 }
 
-my %calls = map { call_of($_->{code}) } map { page_blocks($_, 'text') } @pages;
+my %calls = map { call_of($_) } map { split /^(?=\w)/m, $_->{code} } map { page_blocks($_, 'text') } @pages;
 
 # The pops also take a list of queues, beside all other arguments.
 $calls{"$_ of a list"} = $calls{$_} =~ s/'q'/ARRAY['q'], fair => true/r foreach qw(queue_pop queue_pop_json);
@@ -82,9 +82,10 @@ foreach my $name (sort keys %calls)
 my (undef, $printed, $errors) = $node->psql('shop', $script, on_error_stop => 0);
 my %states = $printed =~ /^state of (.*): (\w+)$/mg;
 
-# These calls reach their function, which refuses them: the queue exists, there is no trigger, handler or schedule, and there is nothing
-# to adopt and no Citus. The sample values are no cron expression.
+# These calls reach their function, which refuses them: the queue exists, there is no trigger, handler or schedule, there is nothing
+# to adopt, no message to hold a pause, and no Citus. The sample values are no cron expression.
 my %refused = (queue_create => '42710', queue_push_row => '39P01', handler_run => '42704', qlog_adopt => '55000',
+	'queue_pause of a partition' => '55000',
 	handler_set => '22004', schedule_set => '22004', schedule_next => '22023', schedule_run => '42704', qlog_citus_two_phase => '55000');
 
 is_deeply(\%states, { map { $_ => $refused{$_} // '00000' } keys %calls }, 'each of the ' . keys(%calls) . ' signatures can be called as printed')
