@@ -98,34 +98,40 @@ qlog_jobs_begin_adding(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/*
- * Call a function whose only argument is qlog's id of a queue. The current role must have one of
- * the privileges on that queue, and the error names `needed`.
- */
-static Datum
-checked_call_for_queue(FunctionCallInfo fcinfo, char *function, AclMode privileges, AclMode needed)
+/* The current role must have one of the privileges on the queue with this id of qlog's. The error names `needed`. */
+static void
+checked_require(uint64 queue, AclMode privileges, AclMode needed)
 {
-	const Oid	type = INT8OID;
 	QlogListed	listed;
 
 	qlog_enter_read();
-	if (!qlog_list_get((uint64) PG_GETARG_INT64(0), &listed))
+	if (!qlog_list_get(queue, &listed))
 		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT), errmsg("the queue has been dropped")));
 	if (!qlog_acl_has(&listed.queue, GetUserId(), privileges, ACLMASK_ANY))
 		qlog_acl_check(&listed.queue, needed, listed.name);
-	return qlog_jobs_call(function, 1, &type, fcinfo->args).value;
 }
 
 /* SQL function _qlog_jobs.register(of_queue). */
 Datum
 qlog_jobs_register(PG_FUNCTION_ARGS)
 {
-	return checked_call_for_queue(fcinfo, "find_or_add_id", QLOG_PRIVILEGES, QLOG_PUSH);
+	const Oid	type = INT8OID;
+	uint64		queue = (uint64) PG_GETARG_INT64(0);
+	List	   *ids;
+
+	checked_require(queue, QLOG_PRIVILEGES, QLOG_PUSH);
+
+	/* The look-up takes a new snapshot, so a transaction with an older one might not see the row of that id. */
+	ids = IsolationUsesXactSnapshot() ? NIL : qlog_jobs_local_ids(queue);
+	return ids != NIL ? Int32GetDatum(llast_int(ids)) : qlog_jobs_call("find_or_add_id", 1, &type, fcinfo->args).value;
 }
 
 /* SQL function _qlog_jobs.relink_queue(of_queue). */
 Datum
 qlog_jobs_relink_queue(PG_FUNCTION_ARGS)
 {
-	return checked_call_for_queue(fcinfo, "relink_messages", QLOG_POP, QLOG_POP);
+	const Oid	type = INT8OID;
+
+	checked_require((uint64) PG_GETARG_INT64(0), QLOG_POP, QLOG_POP);
+	return qlog_jobs_call("relink_messages", 1, &type, fcinfo->args).value;
 }
