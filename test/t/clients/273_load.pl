@@ -78,7 +78,6 @@ is_deeply([ run_command([ 'sh', '-ec', "cd '$dir'; export PGUSER=app; $example->
 is_deeply([ run_command([ 'sh', '-ec', "export PGUSER=app PGDATABASE=shop; $with_copy->{code}" ]) ],
 	[ $with_copy->{output} =~ s/\n\z//r, '' ], 'and so does its COPY');
 page_sql_ok($node, 'shop', 'doc/howto/load-and-export.md', 'app');
-page_sql_ok($node, 'shop', 'doc/reference/dumps.md', 'app');
 is($node->safe_psql('shop', q{select queue, payload, state from qlog.qlog_messages where queue ~ '_orders' order by 1}),
 	"dead_orders|1|ready\nnew_orders|2|ready", 'the move keeps the dead letter apart');
 

@@ -61,6 +61,7 @@ my @cases = (
 	[q{select queue_create('new')}],
 	[q{select queue_create('q', if_not_exists => true)}],
 	[q{select queue_drop('new')}],
+	[q{select queue_declare('q', '{"retry_limit": 3}')}],
 	[q{begin; select queue_drop('q'); rollback}],
 	[q{select queue_set('q', 'retry_limit', '7')}],
 	[q{select queue_reset('q', 'retry_limit')}],

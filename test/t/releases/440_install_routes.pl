@@ -49,7 +49,7 @@ QlogRelease::install($node, $_) foreach QlogRelease::names();
 
 my $today = $node->sql($members);
 is(scalar(() = $today =~ /^cast /mg), 44, 'there are 44 casts');
-is($today, $node->safe_psql('1.1', $members), 'the overloads, types and casts are those of 1.1');
+is($today =~ s/^queue_(?:pause|resume) 2\n//mgr, $node->safe_psql('1.1', $members), 'the overloads, types and casts are those of 1.1, but for the pause of a key');
 
 my $update = 'alter extension qlog update';
 my $plain = facts('empty', 'create extension qlog');

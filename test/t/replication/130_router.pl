@@ -47,12 +47,12 @@ my ($absent) = slurp_file("$ENV{TEST_INPUTS}/doc/operations/router.md") =~ /^## 
 my $signatures = q{select proname || '(' || pg_get_function_arguments(oid) || ')' from pg_proc
 	where pronamespace = 'public'::regnamespace and proname ~ '^(has_)?queue_' and coalesce(proargnames[1], '') !~ '^(has_)?queue_' order by 1};
 
-# The router has built-in types in place of qlog_json and qlog_interval, and takes a role only as text.
+# The router has built-in types in place of qlog_json and qlog_interval, and takes a role only as text. An overload reads the delay 'infinity'.
 sub comparable
 {
 	my %seen = map { s/qlog_interval/interval/gr =~ s/role_id regrole/role text/r =~ s/payload_(?:text|jsonb?)/payload/r
 		  =~ s/\b(payloads?|headers|operations) (?:qlog_json|jsonb?|text)(\[\])?(?:( DEFAULT NULL)[^,)]*)?/"$1 JSON" . ($2 || '') . ($3 || '')/ger => 1 }
-	  @_;
+	  grep { !/^queue_release.*delay text/ } @_;
 
 	return [ sort keys %seen ];
 }
@@ -65,7 +65,7 @@ gives("select qlog_router.nodes_of('c'), qlog_router.nodes_of('e')", '{0}|{1}', 
 gives(q{select queue_create('c'), queue_create('e', '{"retry_delay": "0"}'), queue_create('e', if_not_exists => true)}, 't|t|f', 'create');
 is(on_nodes('select queue from qlog_queues'), 'c/e', 'each queue is on its own node only');
 gives(q{select queue_declare('declared', '{"retry_limit": 7}'); select options ->> 'retry_limit' from qlog_queues where queue = 'declared';
-	select queue_drop('declared')}, "declared\n7\nt", 'a declared queue is created on its node');
+	select queue_drop('declared')}, 'declared 7 t', 'a declared queue is created on its node');
 gives(q{
 	select queue_push('e', '{"é":  1}', headers => '{"h": 1}', dedup_id => 'x') as id \gset
 	select queue_push('e', '2'::json), queue_push('e', '3'::jsonb), queue_push('e', '\x00ff'::bytea) \gset
