@@ -107,7 +107,8 @@ def pop_and_update(side: Side) -> Work:
     side.sql(f"CREATE TABLE extra AS SELECT i, 0 AS done FROM generate_series(0, {n}) i; CREATE INDEX ON extra (i); ANALYZE extra")
     side.needs_vacuum = True
     pop = side.pick("SELECT payload FROM queue_pop('q', %s, auto_ack => true)",
-                    "DELETE FROM jobs WHERE id = (SELECT id FROM jobs WHERE queue = 'q' AND NOT is_dead ORDER BY visible_at LIMIT %s FOR UPDATE SKIP LOCKED) RETURNING payload")
+                    """DELETE FROM jobs WHERE id = (SELECT id FROM jobs WHERE queue = 'q' AND NOT is_dead ORDER BY visible_at LIMIT %s FOR UPDATE SKIP LOCKED)
+                       RETURNING payload""")
     return side.each(f"WITH job AS ({pop}) UPDATE extra SET done = 1 WHERE i = (SELECT (payload->>'number')::int FROM job)", [1] * n)
 
 
@@ -187,8 +188,8 @@ def dump(side: Side, **columns: str) -> Work:
 
 # Statistics
 
-COUNTS = """SELECT queue, count(*), count(*) FILTER (WHERE visible_at <= now()), count(*) FILTER (WHERE is_leased), count(*) FILTER (WHERE is_dead), min(pushed_at)
-            FROM jobs {} GROUP BY queue"""
+COUNTS = """SELECT queue, count(*), count(*) FILTER (WHERE visible_at <= now()), count(*) FILTER (WHERE is_leased), count(*) FILTER (WHERE is_dead),
+            min(pushed_at) FROM jobs {} GROUP BY queue"""
 
 
 def fill_queues(side: Side) -> None:
@@ -235,7 +236,8 @@ def outcomes(side: Side, running: int) -> Work:
 def flow_members(side: Side, in_batch: bool) -> Work:
     source = side.source(scaled(3000))
     members = f"flow_push_batch(flow, 'q', ARRAY(SELECT p::text FROM {source}))" if in_batch else f"{source}, flow_push(flow, 'q', p)"
-    return lambda: side.changed(side.pick(f"SELECT FROM flow_open('ends') flow, {members}", f"INSERT INTO jobs (payload, partition) SELECT p, 'flow' FROM {source}"))
+    return lambda: side.changed(side.pick(f"SELECT FROM flow_open('ends') flow, {members}",
+                                          f"INSERT INTO jobs (payload, partition) SELECT p, 'flow' FROM {source}"))
 
 
 # The packages

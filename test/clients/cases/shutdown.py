@@ -68,7 +68,7 @@ class SmartShutdown(Case):
     def test_direct_connections_to_another_server_pause_nothing(self) -> None:
         self.push([1], ["connect", SERVERS["stopping"]])
         with self.agent():
-            self.assertIn("shutting down", self.dead(1)[1])
+            self.until(lambda: self.sql("SELECT FROM qlog_messages WHERE queue = %s AND last_error ~ 'shutting down'", self.queue))
             self.push([2], ["connect", SERVERS["own"]])
-            self.until(self.is_empty)
+            self.until(self.done)
         self.assertEqual(self.done(), [2])

@@ -13,15 +13,15 @@ my ($dump, $staging, $finish, $command) = page_blocks('doc/operations/backup.md'
 my ($repeat) = page_blocks('doc/reference/dumps.md', 'sh');
 
 $node->sql('create database shop');
-$node->safe_psql('shop', q{create extension qlog; select queue_push('mail', '"dumped"')});
+$node->safe_psql('shop', q{create extension qlog_own_schema cascade; select qlog.queue_push('mail', '"dumped"')});
 foreach my $block ($dump, $staging, $repeat, $finish)
 {
 	local @ENV{qw(PGHOST PGPORT)} = ($node->host, $node->port);
 	ok(IPC::Run::run([ 'sh', '-ec', $block->{code} ], '<', \undef, init => sub { chdir $node->backup_dir or die $! }), "$block->{place} runs");
-	is($node->safe_psql('restored', 'select payload from qlog_messages'), '"dumped"', 'the restored database has the message once');
+	is($node->safe_psql('restored', 'select payload from qlog.qlog_messages'), '"dumped"', 'the restored database has the message once');
 }
 
-is($node->safe_psql('staging', 'select count(*), (select count(*) from qlog_messages) from qlog_queues'), '1|0', 'the copy for staging has the queue, but no message');
+is($node->safe_psql('staging', 'select count(*), (select count(*) from qlog.qlog_messages) from qlog.qlog_queues'), '1|0', 'the copy for staging has the queue, but no message');
 
 $node->sql(q{create role copier login replication; select queue_push('mail', '"hello"')});
 {

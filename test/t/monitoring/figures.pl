@@ -301,6 +301,7 @@ foreach my $round (1 .. $ENV{QLOG_ROUNDS} // sized(4, 24))
 }
 
 # The model has no grants, and no finding that needs minutes.
-$figures->report(map { $_ => 1 } qw(qlog_queue_grants_ratio qlog_group_no_consumer qlog_group_lease_held_long qlog_group_only_failures));
+$figures->report(map { $_ => 1 } qw(qlog_queue_grants_ratio qlog_group_no_consumer qlog_group_lease_held_long qlog_group_only_failures),
+	qw(qlog_stat_removals.by_cancel qlog_queue_removed_by_cancel_total));
 
 done_testing();

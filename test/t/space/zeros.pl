@@ -36,7 +36,8 @@ $node->restart;
 ok(!grows_with_zeros('replicated'), 'no zeros are written while only the WAL decides commits');
 ok(grows_with_zeros('local'), 'a queue that is not replicated gets them');
 
-$node->sql(q{select queue_push('replicated', '1', dedup_id => 'x', delay => '1 h')}) foreach 1, 2;
+# A duplicate waits only if no worker has synced its original yet.
+$node->sql(join ';', map { ("select queue_push('replicated', '1', dedup_id => 'x$_', delay => '1 h')") x 2 } 1 .. 50);
 ok(grows_with_zeros('replicated'), 'so does a server on which a duplicate has waited for the logs');
 
 $node->append_conf('postgresql.conf', 'max_worker_processes = 3');

@@ -6,7 +6,7 @@ const { randomUUID } = require('node:crypto');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { drizzle } = require('drizzle-orm/node-postgres');
 const { Kysely, PostgresDialect } = require('kysely');
-const { Pool } = require('pg');
+const { Client, Pool } = require('pg');
 const { qlog, db, sql, until, newQueue, stat } = require('./support/database');
 const { asAdmin, needJobs } = require('./support/pooler');
 const { running, emptied, workOff, gate, range, runTests } = require('./support/running');
@@ -347,10 +347,12 @@ runTests({
       (queue) => Promise.all([name, queue, name, queue].map((each) => producer.push(each, 1))),
       (queue) => qlog.flowOpen(db, queue, 0),
       async (queue) => {
-        await db.query('BEGIN');
-        await queue.push(db, 1, { flow: await qlog.flowOpen(db, name, 0) });
-        await db.query('ROLLBACK');
-        await queue.push(db, 2);
+        const client = new Client();
+        await client.connect();
+        await client.query('BEGIN');
+        await queue.push(client, 1, { flow: await qlog.flowOpen(client, name, 0) });
+        await client.query('ROLLBACK');
+        await queue.push(client, 2).finally(() => client.end());
       },
       (queue) => {
         const schedules = [queue.schedule({ name: 's', cron: '* * * * * *', payload: 1 })];
