@@ -66,9 +66,10 @@ class SmartShutdown(Case):
         self.check_all_jobs_get_done(runner="pooler", handlers="pooler")
 
     def test_direct_connections_to_another_server_pause_nothing(self) -> None:
+        self.sql("SELECT queue_set(%s, 'retry_limit', '2')", self.queue)
         self.push([1], ["connect", SERVERS["stopping"]])
         with self.agent():
-            self.until(lambda: self.sql("SELECT FROM qlog_messages WHERE queue = %s AND last_error ~ 'shutting down'", self.queue))
+            self.assertIn("shutting down", self.dead(1)[1])
             self.push([2], ["connect", SERVERS["own"]])
-            self.until(self.done)
+            self.until(self.is_empty)
         self.assertEqual(self.done(), [2])
