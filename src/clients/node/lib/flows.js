@@ -8,7 +8,8 @@ const { selectRows } = require('./orm/caller');
 const { poll } = require('./orm/polling');
 const { keyText } = require('./rules/keys');
 const { declaredOptions, nameOf } = require('./rules/queues');
-const { checkLargeIntegers, refuseUnknown } = require('./rules/settings');
+const { refuseUnknown } = require('./rules/option_names');
+const { checkLargeIntegers } = require('./rules/settings');
 const { toInterval } = require('./time/durations');
 
 const DECLARE = 'SELECT qlog.queue_declare($1::text, $2::text::jsonb)';

@@ -6,7 +6,8 @@ const { watching } = require('./db/watching');
 const { selectRows } = require('./orm/caller');
 const { poll } = require('./orm/polling');
 const { nameOf } = require('./rules/queues');
-const { checkLargeIntegers, refuseUnknown } = require('./rules/settings');
+const { refuseUnknown } = require('./rules/option_names');
+const { checkLargeIntegers } = require('./rules/settings');
 
 const STATUS = `
   SELECT to_json(s)::text AS status

@@ -3,7 +3,8 @@
 
 const { refuseCallerAsConfig } = require('./orm/caller');
 const { TimeoutError } = require('./rules/errors');
-const { checkFlag, checkNames, toSettings } = require('./rules/settings');
+const { checkNames } = require('./rules/option_names');
+const { checkFlag, toSettings } = require('./rules/settings');
 const { untilEmpty } = require('./rehearsal/draining');
 const { hurriedMode, toEvents } = require('./rehearsal/hurrying');
 const { toLog } = require('./call/log');

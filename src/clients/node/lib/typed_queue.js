@@ -3,7 +3,8 @@
 
 const { push, pushBatch } = require('./producer');
 const { toQueueOptions } = require('./rules/queue_options');
-const { checkCount, refuseUnknown } = require('./rules/settings');
+const { refuseUnknown } = require('./rules/option_names');
+const { checkCount } = require('./rules/settings');
 const { checkQueue } = require('./steering');
 
 /** @type {typeof import('..').defineQueue} */

@@ -2,7 +2,7 @@
 'use strict';
 
 const { Reject } = require('../rules/errors');
-const { checkNames } = require('../rules/settings');
+const { checkNames } = require('../rules/option_names');
 const { STEP_OPTIONS, toRetryRules } = require('../rules/tries');
 const { toInterval } = require('../time/durations');
 

@@ -41,6 +41,7 @@ test('an unknown option is refused, with the name that was meant', () => {
   assert.throws(() => runner({ retry_delay: '1 s' }), /write retryDelay/);
   assert.throws(() => runner({}, { batchSize: 5 }), /write batch/);
   assert.throws(() => schedule({ tz: 'Asia/Tokyo' }), /write timeZone/);
+  assert.throws(() => new Unavailable(1, { only_partition: true }), /write onlyPartition/);
   assert.throws(() => new Producer({ timeout: '1 s' }), /second argument/);
   for (const hook of ['onConnect', 'verify']) {
     assert.throws(() => new Runner({ [hook]() {} }, { q() {} }), new RegExp(`hook ${hook}`));

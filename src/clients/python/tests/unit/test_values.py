@@ -3,7 +3,7 @@
 import unittest
 from datetime import date, datetime, timedelta, timezone
 
-from qlog_pg.producer import common_arguments
+from qlog_pg.producer import common_arguments, key_text
 
 
 def sent_time(deliver_at):
@@ -15,6 +15,12 @@ class Values(unittest.TestCase):
         for time in datetime(2030, 1, 5, 10), date(2030, 1, 5), "2030-01-05 10:00":
             with self.subTest(time), self.assertRaisesRegex(ValueError, "time zone"):
                 sent_time(time)
+
+    def test_a_key_needs_a_text_of_its_own(self):
+        for key in object(), {"tenant": 1}, {"a", "b"}, frozenset(), float("nan"):
+            with self.subTest(key), self.assertRaisesRegex(TypeError, "a partition or a dedup id"):
+                key_text(key)
+        self.assertEqual([key_text(key) for key in (7, 1.5, ("a", 1))], ["7", "1.5", "('a', 1)"])
 
     def test_a_time_keeps_its_zone(self):
         new_york = timezone(timedelta(hours=-5))
