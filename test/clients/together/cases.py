@@ -19,6 +19,7 @@ FEATURES = {
     "atomic": BOTH,
     "snooze": BOTH,
     "refusal": ("error", "group", "partition"),
+    "hold": ("none", "operator", "snooze", "refusal"),
     "pooler": BOTH,
     "kill": ("none", "workers", "server"),
 }

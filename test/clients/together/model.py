@@ -125,6 +125,25 @@ def no_job_comes_early(trial):
             due |= {job.id: call.ended + waits[call.status] for job in waiting}
 
 
+def held_keys_wait(trial):
+    """doc/reference/queues.md, failures.md: a paused or refused key starts no job until it is resumed, even through a kill.
+
+    The trial resumes it only when all other keys have finished.
+    """
+    if trial.plan.hold == "none":
+        return
+    early = [job for call in trial.calls if call.began < trial.resumed_at for job in call.jobs if job.tenant == sizes.HELD_TENANT]
+    for number, count in Counter(job.id for job in early).items():
+        job = trial.plan.jobs[number]
+
+        # Other jobs may be popped beside the one that is about to hold the key.
+        has_company = trial.case["keys"] == "concurrent" or trial.plan.shape(job.queue) == "batch"
+        if trial.plan.hold == "operator" or job.role == "held" or not (job.holds_key or has_company):
+            yield f"{job} was called while its key was held"
+        elif job.holds_key and count > 1:
+            yield f"{job} was called {count} times before its key was resumed"
+
+
 def no_tenant_starves(trial):
     """doc/howto/throttling.md: partitions take turns, so a tenant does not wait for the backlog of another.
 
@@ -140,7 +159,7 @@ def no_tenant_starves(trial):
         jobs = [job for job in trial.plan.jobs if job.queue == queue and job.role == "plain" and not job.delay and job.id in first_call]
         times = {tenant: [first_call[job.id] for job in own] for tenant, own in grouped(jobs, lambda job: job.tenant)}
         for tenant, own in times.items():
-            if min(own) > max(times[sizes.LARGE_TENANT]):
+            if (queue, tenant) not in trial.held_keys and min(own) > max(times[sizes.LARGE_TENANT]):
                 yield f"{tenant} in {queue} has waited for all jobs of the large tenant"
 
 
@@ -163,6 +182,21 @@ def refused_calls_are_bounded(trial):
                 yield f"{name} has made {len(jobs)} calls that got {status}, and at most {most} are expected"
 
 
+def refused_keys_wait_longer(trial):
+    """doc/reference/failures.md: a key waits with its refused job, and each further refusal doubles that wait."""
+    if trial.case["keys"] != "ordered" or trial.case["refusal"] == "error" or trial.case["kill"] != "none":
+        return
+    calls = [call for call in trial.calls if trial.plan.shape(call.jobs[0].queue) != "batch"]
+    for key, own in grouped(calls, lambda call: key_of(call.jobs[0])):
+        refusals = Counter()
+        for call, following in zip(own, own[1:]):
+            if call.status in (BANNED, DOWN):
+                wait = sizes.RETRY_AFTER * 2 ** min(refusals[call.jobs[0].id], 4)
+                refusals[call.jobs[0].id] += 1
+                if following.began < call.ended + wait:
+                    yield f"{key} has waited {following.began - call.ended:.3f} s instead of {wait} s"
+
+
 def the_troubles_have_come(trial):
     statuses = {call.status for call in trial.calls}
     if DOWN not in statuses:
@@ -170,4 +204,4 @@ def the_troubles_have_come(trial):
 
 
 RULES = [each_job_ends_once, no_job_dies, runners_stop_cleanly, keys_keep_their_order, concurrency_limits_hold, rate_limits_hold,
-         no_job_comes_early, no_tenant_starves, refused_calls_are_bounded, the_troubles_have_come]
+         no_job_comes_early, held_keys_wait, no_tenant_starves, refused_calls_are_bounded, refused_keys_wait_longer, the_troubles_have_come]

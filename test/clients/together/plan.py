@@ -15,8 +15,8 @@ RETRY_AFTER = 0.3
 SNOOZE = 0.2
 DELAY = 1.5
 
-LARGE_TENANT, BANNED_TENANT = "large", "banned"
-TENANTS = {LARGE_TENANT: 40, BANNED_TENANT: 16, "small": 3, "tiny": 1}  # Their jobs are pushed in this order.
+LARGE_TENANT, BANNED_TENANT, HELD_TENANT = "large", "banned", "held"
+TENANTS = {LARGE_TENANT: 40, BANNED_TENANT: 16, HELD_TENANT: 4, "small": 3, "tiny": 1}  # Their jobs are pushed in this order.
 
 
 @dataclass
@@ -26,16 +26,17 @@ class Job:
     tenant: str
     delay: float = 0
     snoozes: bool = False
+    holds_key: bool = False
     dedup_id: str | None = None
 
     # A "replaced" job may run, because its successor is pushed "late", when the work is under way.
-    # A "debounced" job is replaced long before it is due.
+    # A "debounced" job is replaced long before it is due. A "held" job is pushed once its key is seen to be held.
     role: str = "plain"
     pushed_at: float | None = None
 
     @property
     def must_run(self):
-        return self.role in ("plain", "late")
+        return self.role in ("plain", "late", "held")
 
 
 class Plan:
@@ -51,6 +52,9 @@ class Plan:
             for tenant, count in TENANTS.items():
                 for number in range(count):
                     self._draw_job(chance, queue, tenant, is_first=number == 0)
+            if self.hold != "none":
+                next(job for job in self.jobs if (job.queue, job.tenant) == (queue, HELD_TENANT)).holds_key = True
+                self._add(queue, HELD_TENANT, role="held")
         quiet = self.queues[1:-1]
         for queue in chance.sample(quiet, min(8, len(quiet))):
             self._add(queue, "lone")
@@ -78,6 +82,11 @@ class Plan:
     @property
     def has_keys(self):
         return self.case["keys"] != "none"
+
+    @property
+    def hold(self):
+        """What holds one tenant's key until all other work is done: a pause by an operator or by its first job, or a long refusal."""
+        return self.case["hold"] if self.has_keys else "none"
 
     @property
     def pauses_keys(self):

@@ -1,4 +1,7 @@
-"""The mock service that the jobs call. It bans one tenant for a while, later has an outage, and notes each call."""
+"""The mock service that the jobs call. It bans one tenant for a while, later has an outage, and notes each call.
+
+Until it is mended, it also tells the first job of another tenant to hold its key.
+"""
 
 import json
 import threading
@@ -9,7 +12,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from plan import BANNED_TENANT, RETRY_AFTER
 
 TROUBLE = 1.2  # the seconds of the ban, and of the outage
-DONE, LATER, BANNED, DOWN = 200, 202, 429, 503
+DONE, LATER, GONE, LOCKED, BANNED, DOWN = 200, 202, 410, 423, 429, 503
+HOLDING = {"snooze": GONE, "refusal": LOCKED}
 
 
 @dataclass
@@ -28,6 +32,10 @@ class Service:
         self.served = set()
         self.snoozed = set()
         self.ban_ends = self.outage_ends = None
+        self.holding = HOLDING.get(plan.hold)  # the status, until the service is mended
+
+        # In an outage, the long refusal would pause the whole group.
+        self.may_go_down = plan.hold == "none"
         self.lock = threading.Lock()
         self.server = ThreadingHTTPServer(("127.0.0.1", 0), Request, bind_and_activate=False)
         self.server.request_queue_size = 64
@@ -50,10 +58,12 @@ class Service:
 
     def _decide(self, jobs, now):
         """The troubles begin with the progress of the work, so a slow machine meets them too."""
+        if self.holding and any(job.holds_key for job in jobs):
+            return self.holding
         is_banned = any(job.tenant == BANNED_TENANT for job in jobs)
         if self.ban_ends is None and is_banned:
             self.ban_ends = now + TROUBLE
-        if self.outage_ends is None and self.share_served() > 0.4:
+        if self.outage_ends is None and self.may_go_down and self.share_served() > 0.4:
             self.outage_ends = now + TROUBLE
         if self.outage_ends is not None and now < self.outage_ends:
             return DOWN

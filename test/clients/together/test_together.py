@@ -25,6 +25,8 @@ PLANTED = [
     ("no limits", {"keys": "concurrent", "partition_rate_limit": True}, [model.rate_limits_hold]),
     ("no delays", {"delays": True}, [model.no_job_comes_early]),
     ("no back-off", {"refusal": "group"}, [model.refused_calls_are_bounded, model.no_job_comes_early]),
+    ("no back-off", {"keys": "ordered", "refusal": "partition"}, [model.refused_keys_wait_longer]),
+    ("short hold", {"keys": "concurrent", "hold": "refusal"}, [model.held_keys_wait]),
 ]
 
 

@@ -11,11 +11,16 @@ from urllib.parse import quote
 
 import psycopg
 
-from plan import BATCH, RUNNERS, SLOTS, SNOOZE
+from plan import BATCH, HELD_TENANT, RUNNERS, SLOTS, SNOOZE
 from service import Service
 
 PATIENCE = int(os.environ.get("PG_TEST_TIMEOUT_DEFAULT", "180"))
 HERE = Path(__file__).parent
+
+# A batch holds all its keys, so these may be more than were planned.
+HELD_KEYS = """SELECT DISTINCT queue, partition FROM qlog_messages
+               WHERE queue = ANY (%(used)s) AND state IN ('paused', 'retrying') AND visible_at > now() + '30 min'"""
+UNFINISHED = "SELECT count(*) FROM qlog_messages WHERE queue = ANY (%(used)s) AND state <> 'dead'"
 
 
 def wait_until(condition, what):
@@ -30,7 +35,9 @@ class Trial:
     def __init__(self, plan, database, fault=None):
         self.plan, self.case, self.database, self.fault = plan, plan.case, database, fault
         self.workers = []
-        self.killed_at = self.recovered_at = None
+        self.killed_at = self.recovered_at = self.resumed_at = None
+        self.held_keys = []
+        self.used = {"used": sorted({job.queue for job in plan.jobs})}
 
     def run(self):
         with psycopg.connect(autocommit=True) as admin:
@@ -93,6 +100,7 @@ class Trial:
             "snooze": f"{SNOOZE} s",
             "refusal": "snooze" if self.fault == "no back-off" else self.case["refusal"],
             "onlyPartition": self.plan.pauses_keys,
+            "mixesKeys": self.case["batches"],
         }
         program = [sys.executable, HERE / "worker.py"] if self.case["language"] == "python" else ["node", HERE / "worker.mjs"]
         with open(os.environ["WORKER_LOG"], "a") as log:
@@ -137,26 +145,54 @@ class Trial:
 
         wait_until(is_back, "the restart")
 
+    def _await_holds(self):
+        """The later jobs of these keys are then pushed too late for any pop that was under way."""
+        planned = {(queue, HELD_TENANT) for queue in self.plan.busy}
+        self._await(lambda: planned <= set(self.db.execute(HELD_KEYS, self.used)), "the holds")
+        self._push(job for job in self.plan.jobs if job.role == "held")
+        self.service.may_go_down = True
+        if self.fault == "short hold":
+            self._resume_keys()
+
+    def _is_only_held_work_left(self):
+        others = f"{UNFINISHED} AND (queue, partition) NOT IN ({HELD_KEYS})"
+        return self.db.execute(others, self.used).fetchone() == (0,)
+
+    def _await_share(self, share, what):
+        self._await(lambda: self.service.share_served() > share or (self.plan.hold != "none" and self._is_only_held_work_left()), what)
+
+    def _resume_keys(self):
+        self.held_keys = self.db.execute(HELD_KEYS, self.used).fetchall()
+        self.service.holding = None
+        self.resumed_at = time.time()
+        for key in self.held_keys:
+            self.db.execute("SELECT queue_resume(%s::text, partition => %s::text)", key)
+
     def _work(self):
-        plan, service = self.plan, self.service
+        plan = self.plan
         self._start_workers()
         waiters = "SELECT min(waiters) FROM qlog_stat_consumer_groups WHERE queue = ANY (%s)"
         self._await(lambda: self._value(waiters, plan.busy) >= RUNNERS, "their first wait")
-        self._push(job for job in plan.jobs if job.queue in plan.busy and job.role != "late")
+        self._push(job for job in plan.jobs if job.queue in plan.busy and job.role not in ("late", "held"))
+        if plan.hold == "operator":
+            self.db.execute("SELECT queue_pause(name, partition => %s::text) FROM unnest(%s::text[]) AS name", [HELD_TENANT, plan.busy])
 
         self.began = time.time()
         self.db.execute("SELECT queue_resume(name) FROM unnest(%s::text[]) AS name", [plan.busy])
-        self._await(lambda: service.share_served() > 0.15, "the first jobs")
+        if plan.hold != "none":
+            self._await_holds()
+        self._await_share(0.15, "the first jobs")
         self._push(job for job in plan.jobs if job.queue not in plan.busy or job.role == "late")
         if self.case["kill"] != "none":
-            self._await(lambda: service.share_served() > 0.3, "more jobs")
+            self._await_share(0.3, "more jobs")
             self.killed_at = time.time()
             self._kill_workers() if self.case["kill"] == "workers" else self._kill_server()
             self.recovered_at = time.time()
 
-        left = "SELECT count(*) FROM qlog_messages WHERE queue = ANY (%s) AND state <> 'dead'"
-        used = sorted({job.queue for job in plan.jobs})
-        self._await(lambda: self._value(left, used) == 0, "the end of all jobs")
+        if plan.hold != "none":
+            self._await(self._is_only_held_work_left, "the end of the other keys' jobs")
+            self._resume_keys()
+        self._await(lambda: self.db.execute(UNFINISHED, self.used).fetchone() == (0,), "the end of all jobs")
         self._stop_workers(signal.SIGTERM)
 
     def _collect(self):

@@ -8,6 +8,8 @@ async function callService(jobs) {
   const response = await fetch(settings.url, { method: 'POST', body });
 
   if (response.status === 202) throw new Snooze(settings.snooze);
+  if (response.status === 410) throw new Snooze('infinity');
+  if (response.status === 423) throw new Unavailable('1 h', { onlyPartition: settings.onlyPartition || settings.mixesKeys });
   if (response.status === 200) return;
   if (settings.refusal === 'error') throw new Error(`HTTP ${response.status}`);
   if (settings.refusal === 'snooze') throw new Snooze('1 ms');

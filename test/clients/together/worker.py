@@ -17,6 +17,10 @@ def call_service(jobs):
     connection.close()
     if response.status == 202:
         raise Snooze(settings["snooze"])
+    if response.status == 410:
+        raise Snooze("infinity")
+    if response.status == 423:
+        raise Unavailable("1 h", only_partition=settings["onlyPartition"] or settings["mixesKeys"])
     if response.status == 200:
         return
     if settings["refusal"] == "error":

@@ -1,5 +1,5 @@
-# Both runners work off jobs that combine keys, limits, batches, replacements, delays, steps and up to 300 queues. The jobs call a
-# service with a ban and an outage, also behind PgBouncer and through a kill. test/clients/together has the cases and the model.
+# Both runners work off jobs that combine keys, limits, batches, replacements, delays, steps, held keys and up to 300 queues. The jobs
+# call a service with a ban and an outage, also behind PgBouncer and through a kill. test/clients/together has the cases and the model.
 # A full run has each pair of features, and all planted faults. QLOG_SEED draws other cases, and QLOG_CASES selects some as pytest's -k does.
 # Needs: python3-pytest python3-psycopg pgbouncer
 # Needs from npm: pg@8
