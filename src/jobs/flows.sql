@@ -324,7 +324,6 @@ DECLARE
                                 ARRAY[coalesce(cardinality(payloads), 0)]);
     of_queue bigint;
     own_id int;
-    group_names pg_catalog.text[];
     ids pg_catalog.uuid[];
     member_id pg_catalog.uuid;
 BEGIN
@@ -345,21 +344,25 @@ BEGIN
     of_queue := use_queue(queue, 'push');
     own_id := register(of_queue);
 
-    -- A queue that is not committed lists no group yet.
-    SELECT coalesce(array_agg(g.consumer_group), '{""}') INTO group_names
-    FROM groups_of(of_queue) AS g;
-    IF consumer_group <> ALL (group_names) THEN
-        RAISE undefined_object USING
-            MESSAGE = format('consumer group "%s" of queue "%s" does not exist',
-                             consumer_group, queue),
-            HINT = 'Commit queue_subscribe() first.';
+    -- A queue that is not committed lists no group yet, which stands for the default group.
+    IF consumer_group IS NOT NULL THEN
+        IF flow_push_batch.consumer_group <> ALL (
+            SELECT coalesce(g.consumer_group, '')
+            FROM (SELECT) AS one LEFT JOIN groups_of(of_queue) AS g ON true)
+        THEN
+            RAISE undefined_object USING
+                MESSAGE = format('consumer group "%s" of queue "%s" does not exist',
+                                 consumer_group, queue),
+                HINT = 'Commit queue_subscribe() first.';
+        END IF;
     END IF;
 
     -- A duplicate has the id of the earlier job, which may be a member already.
     INSERT INTO members_to_add
-    SELECT flow_id, j.id, own_id, g, dedup_key(j.partition, j.dedup_id)
-    FROM unnest(ids, partitions, dedup_ids) AS j (id, partition, dedup_id), unnest(group_names) AS g
-    WHERE g = coalesce(consumer_group, g)
+    SELECT flow_id, j.id, own_id, coalesce(flow_push_batch.consumer_group, g.consumer_group, ''),
+        dedup_key(j.partition, j.dedup_id)
+    FROM unnest(ids, partitions, dedup_ids) AS j (id, partition, dedup_id)
+    LEFT JOIN groups_of(of_queue) AS g ON flow_push_batch.consumer_group IS NULL
     ON CONFLICT DO NOTHING;
     FOREACH member_id IN ARRAY ids LOOP
         RETURN NEXT member_id;

@@ -216,7 +216,7 @@ def keys_of_small_queue(side: Side) -> Work:
     side.sql(side.pick("SELECT queue_push('small', '1', 'k' || i)", "INSERT INTO jobs (queue, payload, partition) SELECT 'small', '1', 'k' || i") +
              " FROM generate_series(1, 10) i")
     return side.each(side.pick("SELECT partition, ready FROM qlog_stat_partitions WHERE queue = %s AND ready > 0",
-                               "SELECT partition, count(*) FROM jobs WHERE queue = %s AND partition IS NOT NULL GROUP BY 1"), ["small"] * 200)
+                               "SELECT partition, count(*) FROM jobs WHERE queue = %s AND partition IS NOT NULL GROUP BY 1"), ["small"] * 2000)
 
 
 # Outcomes and flows
@@ -325,9 +325,9 @@ ROWS: dict[str, Row] = {
     "dump": Row(dump),
     "dump, a key each": Row(partial(dump, key="i")),
     "statistics of all queues": Row(partial(statistics, view="qlog_stat_queues", condition="true", times=20)),
-    "statistics of one queue": Row(partial(statistics, view="qlog_stat_queues", condition="queue = 'q0'", times=500)),
-    "statistics of one group": Row(partial(statistics, view="qlog_stat_consumer_groups", condition="queue = 'q0'", times=500)),
-    "options of one queue": Row(partial(statistics, view="qlog_queues", condition="queue = 'q0'", times=500)),
+    "statistics of one queue": Row(partial(statistics, view="qlog_stat_queues", condition="queue = 'q0'", times=5000)),
+    "statistics of one group": Row(partial(statistics, view="qlog_stat_consumer_groups", condition="queue = 'q0'", times=5000)),
+    "options of one queue": Row(partial(statistics, view="qlog_queues", condition="queue = 'q0'", times=5000)),
     "keys of a small queue": Row(keys_of_small_queue),
     "outcome": Row(partial(outcomes, running=0)),
     "outcome, beside 500 running jobs": Row(partial(outcomes, running=500)),
