@@ -89,6 +89,6 @@ our %UNCHECKED_VIEWS = (
 	qlog_disk_usage => 'The test disk_usage compares it with du.',
 	qlog_devices => 'It describes whole file systems, which other programs share.',
 	qlog_damage => 'It needs a damaged file, as in the tests of t/damage.',
-	(map { $_ => 'It describes handlers or schedules, which the model does not have.' } qw(qlog_handlers qlog_schedules qlog_last_ticks)));
+	(map { $_ => 'It describes handlers or schedules, which the model does not have.' } qw(qlog_handlers qlog_schedules qlog_last_ticks qlog_runner_ticks)));
 
 1;

@@ -11,15 +11,16 @@
 #include "miscadmin.h"
 #include "utils/uuid.h"
 
-#include "pg/base/row.h"
 #include "pg/catalog/acl.h"
 #include "pg/catalog/extension.h"
 #include "pg/catalog/longer_form.h"
 #include "pg/message/dead_letter.h"
 #include "pg/scan/backlog.h"
 #include "pg/shared/gate.h"
+#include "pg/timetable/timetable.h"
 
 PG_FUNCTION_INFO_V1(qlog_tick_state);
+PG_FUNCTION_INFO_V1(qlog_tick_was_missed);
 
 /*
  * Return a palloc'd copy of the text that qlog_messages shows as last_error for this row, or NULL.
@@ -45,22 +46,18 @@ last_tick_error(const QlogBacklogRow *row)
 }
 
 /*
- * Look up a tick's message by its id. Returns a list with one QlogTickRest for each consumer group
- * in which the message is waiting, running or dead, so NIL means that it is done. The last error
- * of each is filled in only if `with_errors` is set.
+ * Look up a tick's message. Returns a list with one QlogTickRest for each consumer group in which
+ * the message is waiting, running or dead, so NIL means that it is done. The last error of each is
+ * filled in only if `with_errors` is set.
  */
-List *
-qlog_tick_rests(const QlogListed *queue, const uint8 *id, bool with_errors)
+static List *
+last_tick_rests(const QlogListed *queue, QlogBacklogFilter filter, bool with_errors)
 {
-	QlogName	key = {(const char *) id, UUID_LEN};
-	QlogBacklogFilter filter = {.states = QLOG_ALL_STATES, .ids = {.given = true, .n = 1, .values = &key}};
 	QlogBacklog *scan;
 	List	   *rests = NIL;
 
-	/*
-	 * Scan the queue's unfinished messages for this one id, including what this transaction has
-	 * done so far.
-	 */
+	/* Scan the queue's unfinished messages, including what this transaction has done so far. */
+	filter.states = QLOG_ALL_STATES;
 	filter.horizon = qlog_stage_horizon(InvalidCommandId);
 	scan = qlog_backlog_begin(queue, &filter);
 	for (const QlogBacklogRow *row; (row = qlog_backlog_next(scan)) != NULL;)
@@ -68,6 +65,7 @@ qlog_tick_rests(const QlogListed *queue, const uint8 *id, bool with_errors)
 		QlogTickRest *rest = palloc(sizeof(QlogTickRest));
 
 		*rest = (QlogTickRest) {.state = QLOG_TICK_WAITING, .attempt = row->attempt};
+		memcpy(rest->id.data, row->message.id, UUID_LEN);
 		if (row->state == QLOG_STATE_DEAD)
 			rest->state = QLOG_TICK_DEAD;
 		else if (row->state == QLOG_STATE_LEASED)
@@ -81,13 +79,30 @@ qlog_tick_rests(const QlogListed *queue, const uint8 *id, bool with_errors)
 	return rests;
 }
 
+List *
+qlog_tick_rests(const QlogListed *queue, const uint8 *id, bool with_errors)
+{
+	QlogName	key = {(const char *) id, UUID_LEN};
+	QlogBacklogFilter filter = {.ids = {.given = true, .n = 1, .values = &key}};
+
+	return last_tick_rests(queue, filter, with_errors);
+}
+
+List *
+qlog_tick_rests_by_dedup_id(const QlogListed *queue, QlogName dedup_id, bool with_errors)
+{
+	QlogBacklogFilter filter = {.dedup_ids = {.given = true, .n = 1, .values = &dedup_id}};
+
+	return last_tick_rests(queue, filter, with_errors);
+}
+
 /*
  * Look up a committed queue by name, and fill in *listed. Returns false if its messages cannot be
  * shown: the queue is missing or damaged, the current role may not see it, or this is a standby to
  * which it is not replicated. We take no lock on the name, and so never wait for a drop or rename.
  */
-static bool
-last_tick_find_queue(QlogName name, QlogListed *listed)
+bool
+qlog_tick_find_queue(QlogName name, QlogListed *listed)
 {
 	const QcQueue *committed;
 	uint64		id;
@@ -106,8 +121,8 @@ last_tick_find_queue(QlogName name, QlogListed *listed)
  * for last_error in qlog_messages, so that an administrator's REVOKE on that table or on the view
  * qlog_dead_letters applies here too.
  */
-static bool
-last_tick_shows_errors(const QlogQueue *queue)
+bool
+qlog_tick_shows_errors(const QlogQueue *queue)
 {
 	Oid			messages = qlog_extension_relation("qlog_messages");
 
@@ -120,6 +135,25 @@ last_tick_shows_errors(const QlogQueue *queue)
 	return qlog_longer_form_opens_view(messages, "qlog_dead_letters", GetUserId(), GetUserId(), false);
 }
 
+void
+qlog_tick_add_state(QlogRow *row, const List *rests)
+{
+	static const char *const names[] = {"done", "running", "waiting", "dead"};
+	QlogTickRest worst = {.state = QLOG_TICK_DONE};
+
+	for (int i = 0; i < list_length(rests); i++)
+	{
+		const QlogTickRest *rest = list_nth(rests, i);
+
+		if (rest->state > worst.state)
+			worst = *rest;
+	}
+	qlog_row_add(row, CStringGetTextDatum(names[worst.state]));
+	qlog_row_add_if(row, worst.group != NULL, worst.group != NULL ? CStringGetTextDatum(worst.group) : (Datum) 0);
+	qlog_row_add_if(row, rests != NIL, Int32GetDatum(worst.attempt));
+	qlog_row_add_if(row, worst.error != NULL, worst.error != NULL ? CStringGetTextDatum(worst.error) : (Datum) 0);
+}
+
 /*
  * The SQL function behind the view qlog_last_ticks. Given a queue's name and a message id, return
  * the message's state, consumer group, attempt and error, for the group in which its state is
@@ -128,9 +162,7 @@ last_tick_shows_errors(const QlogQueue *queue)
 Datum
 qlog_tick_state(PG_FUNCTION_ARGS)
 {
-	static const char *const names[] = {"done", "running", "waiting", "dead"};
 	const uint8 *id = PG_GETARG_UUID_P(1)->data;
-	QlogTickRest worst = {.state = QLOG_TICK_DONE};
 	QlogRow		row = {0};
 	QlogListed	listed;
 	TupleDesc	columns;
@@ -138,9 +170,9 @@ qlog_tick_state(PG_FUNCTION_ARGS)
 
 	qlog_enter_read();
 	(void) get_call_result_type(fcinfo, NULL, &columns);
-	if (!last_tick_find_queue(qlog_queue_name(PG_GETARG_DATUM(0)), &listed))
+	if (!qlog_tick_find_queue(qlog_queue_name(PG_GETARG_DATUM(0)), &listed))
 		PG_RETURN_NULL();
-	rests = qlog_tick_rests(&listed, id, last_tick_shows_errors(&listed.queue));
+	rests = qlog_tick_rests(&listed, id, qlog_tick_shows_errors(&listed.queue));
 
 	/*
 	 * A message that no group has left is normally done. But a restored schedule names a message
@@ -149,18 +181,30 @@ qlog_tick_state(PG_FUNCTION_ARGS)
 	 */
 	if (rests == NIL && qc_id_time(id) < listed.created_at && qlog_copies(listed.queue.id, listed.queue.log, id) == NIL)
 		PG_RETURN_NULL();
-
-	/* Pick the group with the worst state. */
-	for (int i = 0; i < list_length(rests); i++)
-	{
-		const QlogTickRest *rest = list_nth(rests, i);
-
-		if (rest->state > worst.state)
-			worst = *rest;
-	}
-	qlog_row_add(&row, CStringGetTextDatum(names[worst.state]));
-	qlog_row_add_if(&row, worst.group != NULL, worst.group != NULL ? CStringGetTextDatum(worst.group) : (Datum) 0);
-	qlog_row_add_if(&row, rests != NIL, Int32GetDatum(worst.attempt));
-	qlog_row_add_if(&row, worst.error != NULL, worst.error != NULL ? CStringGetTextDatum(worst.error) : (Datum) 0);
+	qlog_tick_add_state(&row, rests);
 	PG_RETURN_DATUM(HeapTupleGetDatum(heap_form_tuple(BlessTupleDesc(columns), row.values, row.nulls)));
+}
+
+/*
+ * The server stores only how many ticks a schedule has missed. So we look for a time of its
+ * timetable between the last tick that it pushed and the next one.
+ */
+bool
+qlog_tick_is_missed(Datum schedule, Datum time_zone, TimestampTz last, TimestampTz next)
+{
+	QlogTimetable timetable;
+
+	if (TIMESTAMP_IS_NOBEGIN(last))
+		return true;
+	if (last < QLOG_YEAR_START(1971) || last >= QLOG_YEAR_START(9999))
+		return false;
+	return qlog_timetable_try_parse(schedule, time_zone, &timetable) == NULL && qlog_timetable_after(&timetable, last) < next;
+}
+
+/* The same in SQL, so that the console judges each schedule as the finding schedule_missed does. */
+Datum
+qlog_tick_was_missed(PG_FUNCTION_ARGS)
+{
+	qlog_enter_read();
+	PG_RETURN_BOOL(qlog_tick_is_missed(PG_GETARG_DATUM(0), PG_GETARG_DATUM(1), PG_GETARG_TIMESTAMPTZ(2), PG_GETARG_TIMESTAMPTZ(3)));
 }

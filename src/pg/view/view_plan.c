@@ -52,6 +52,7 @@ static const ViewKey keys[] = {
 	{"qlog_limits", 2, false},
 	{"qlog_health", 3, true},
 	{"qlog_handlers", 1, true},
+	{"qlog_runner_ticks", 1, true},
 	{"qlog_files_view", 1, true},
 	{"qlog_disk_usage_view", 3, true}
 };

@@ -146,6 +146,7 @@ my @cases = (
 	[q{select schedule_run('q', 'rare')}],
 	[q{select count(*) from qlog_schedules}],
 	[ q{select count(state) from qlog_last_ticks}, before => $indexed ],
+	[q{select count(state) from qlog_runner_ticks where queue = 'q'}],
 	[q{select schedule_drop('q', 'rare')}],
 	[q{select schedule_next('0 6 1 * *', 'Europe/London')}],
 

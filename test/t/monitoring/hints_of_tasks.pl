@@ -67,6 +67,21 @@ subtest 'schedule_unconsumed and schedule_dead' => sub {
 	ended('schedule_dead', 'with a new tick');
 };
 
+subtest 'schedule_missed' => sub {
+	stage();
+	as('app', "select schedule_set($q, name, '10 days', skip_unfinished => name = 'skips') from unnest('{s, skips, recovered}'::text[]) as name");
+	$node->sql(
+		"update qlog_stored_schedules set missed = 1, last_at = next_at - interval '240 h' * case name when 'recovered' then 1 else 2 end where queue = $q");
+	like(hint_of('schedule_missed'), qr/server log says why.* owner .*schedule_run\(\)/, 'the hint');
+	is($node->sql("select detail from qlog_health where finding = 'schedule_missed'"), 'Schedule "s" has not pushed its latest tick.',
+		'a schedule that has caught up or skips on purpose is not counted');
+	is($node->sql(q{select string_agg(qlog_tick_was_missed(text, 'UTC', last, 'infinity')::text, ' ') from (values ('@daily', timestamptz 'infinity'),
+		('@daily', '1900-01-01'), ('@daily', '20000-01-01'), ('never', now()), ('@daily', '-infinity')) as odd (text, last)}),
+		'false false false false true', 'odd arguments do no harm');
+	as('app', "select schedule_run($q, 's')");
+	ended('schedule_missed', 'with a new tick');
+};
+
 subtest 'schedule_ahead' => sub {
 	stage();
 	as('app',
