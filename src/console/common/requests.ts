@@ -21,25 +21,33 @@ const id = v.pipe(v.string(), v.uuid('A message id is a UUID.'));
 const time = v.pipe(v.string(), v.isoTimestamp());
 const flag = v.optional(v.literal('1'));
 
+/** The number of rows before a page of a list. */
+const skip = v.optional(v.pipe(v.string(), v.digits(), v.maxLength(9)));
+
 export const OfQueue = v.strictObject({ queue });
-export const OfAnyQueue = v.strictObject({ queue: v.optional(queue) });
+export const OfPage = v.strictObject({ skip });
+export const OfQueuePage = v.strictObject({ queue, skip });
+export const OfKeys = v.strictObject({ queue, skip_busiest: skip, skip_blocked: skip });
+export const OfHealth = v.strictObject({ queue: v.optional(queue), whole: v.optional(v.string()) });
 export const OfMessage = v.strictObject({ queue, id });
 export const OfWholeMessage = v.strictObject({ queue, id, all: flag });
 export const OfBackOff = v.strictObject({ queue, refused: flag });
 export const OfGroup = v.strictObject({ queue, group: v.optional(v.string()) });
-export const OfOutcomes = v.strictObject({ queue, id: v.optional(id), before: v.optional(v.string()) });
+export const OfOutcomes = v.strictObject({ queue, id: v.optional(id), before: v.optional(v.string()), skip });
 export const Search = v.strictObject({ text: v.string(), queue: v.optional(queue), all: flag });
-export const OfHandlers = v.strictObject({ search: v.optional(v.string()), queue: v.optional(v.string()) });
+export const OfHandlers = v.strictObject({
+  search: v.optional(v.string()), queue: v.optional(v.string()), skip_handlers: skip, skip_schedules: skip, skip_runners: skip,
+});
 export type OfHandlers = v.InferOutput<typeof OfHandlers>;
-export const OfFlows = v.strictObject({ id: v.optional(id) });
-export const OfStages = v.strictObject({ all: flag });
+export const OfFlows = v.strictObject({ id: v.optional(id), skip });
+export const OfStages = v.strictObject({ all: flag, skip });
 export const OfJob = v.strictObject({ id });
 export const Download = v.strictObject({ queue, id, part: v.picklist(['payload', 'headers']) });
-export const Reasons = v.strictObject({ queue, group: v.optional(v.string()), all: flag });
+export const Reasons = v.strictObject({ queue, group: v.optional(v.string()), all: flag, skip });
 export const Period = v.strictObject({ queue, seconds: v.pipe(v.string(), v.digits()) });
 
-export const OfFailures = v.strictObject({ since: v.optional(time), all: flag });
-export const OfFailedJobs = v.strictObject({ ...OfFailures.entries, error: v.string(), queue: v.optional(queue) });
+export const OfFailures = v.strictObject({ since: v.optional(time), text: v.optional(v.string()), all: flag, skip });
+export const OfFailedJobs = v.strictObject({ since: v.optional(time), error: v.string(), queue: v.optional(queue), all: flag, skip });
 
 /** The fields `at_` come from the `resume` of the last answer. */
 export const OfKept = v.strictObject({
@@ -49,11 +57,12 @@ export const OfKept = v.strictObject({
   at_queue: v.optional(queue),
   at_key: v.optional(v.string()),
   at_position: v.optional(v.pipe(v.string(), v.digits(), v.maxLength(18))),
+  at_place: v.optional(v.pipe(v.string(), v.hexadecimal())),
   all: flag,
 });
 
 /** `skip` is the number of newest records that are left out. */
-export const OfTimeline = v.strictObject({ queue, id, skip: v.optional(v.pipe(v.string(), v.digits(), v.maxLength(9))) });
+export const OfTimeline = v.strictObject({ queue, id, skip });
 
 /** An empty `step` asks for the jobs that have done none. A page begins after the job with the id `after` in the group `after_group`. */
 export const OfLongJobs = v.strictObject({

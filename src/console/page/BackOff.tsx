@@ -6,7 +6,7 @@ import type { BackOff as Found, Queue } from '../common/answers';
 import { ActionDialog, useDialog } from './ActionDialog';
 import { useRead } from './api';
 import { pauseNote } from './dialogs';
-import { isBackOff } from './Findings';
+import { isBackOff, useHealth } from './Findings';
 import { local, plural } from './format';
 import { Count, Go, Grid, Loaded, Name, Panel, Time, WhyNot } from './parts';
 import { to } from './routes';
@@ -28,8 +28,8 @@ function EndDialog({ queue, groups }: { queue: Queue; groups: string[] }): React
   );
 }
 
-function Details({ queue, found: { pauses, errors }, refused }: {
-  queue: Queue; found: Found; refused: string[]
+function Details({ queue, found: { pauses, errors }, refused, isPaused }: {
+  queue: Queue; found: Found; refused: string[]; isPaused: boolean
 }): ReactElement {
   const open = useDialog();
   const groups = [...new Set([...refused, ...pauses.map((pause) => pause.consumer_group)])];
@@ -37,8 +37,9 @@ function Details({ queue, found: { pauses, errors }, refused }: {
   const named = queue.groups.length > 1;
   const retriesOf = (group: string): string =>
     to('messages', { queue: queue.queue, state: 'retrying', group: named ? group : undefined });
+  const outlook = isPaused ? 'More workers would not help.' : 'The pause is over, but these jobs keep their own waits.';
   return (
-    <Panel title="Back-off" note="Jobs have said that a service which they call is unavailable. More workers would not help."
+    <Panel title="Back-off" note={`Jobs have said that a service which they call is unavailable. ${outlook}`}
       tools={queue.may.manage &&
         <Button size="xs" onClick={() => open(<EndDialog queue={queue} groups={groups} />)}>End the back-off</Button>}>
       <Stack gap={6}>
@@ -65,14 +66,16 @@ function Details({ queue, found: { pauses, errors }, refused }: {
   );
 }
 
-/** Shows nothing for a queue that does not back off. */
+/** Shows nothing unless something waits. The findings about a back-off last longer, until a job succeeds. */
 export function BackOff({ queue }: { queue: Queue }): ReactNode {
-  const findings = useRead('health', { queue: queue.queue }).data?.kinds.flatMap((kind) => kind.first) ?? [];
-  const refused = findings.filter(isBackOff).map((finding) => finding.consumer_group ?? '');
+  const findings = useHealth(queue.queue).data?.kinds.flatMap((kind) => kind.first).filter(isBackOff) ?? [];
+  const refused = findings.map((finding) => finding.consumer_group ?? '');
   const read = useRead('back-off', { queue: queue.queue, refused: refused.length > 0 ? '1' : undefined });
   return (
-    <Loaded read={read} height={0}>{(found) => (
-      found.pauses.length + refused.length > 0 && <Details queue={queue} found={found} refused={refused} />
-    )}</Loaded>
+    <Loaded read={read} height={0}>{(found) => {
+      const isPaused = found.pauses.length > 0 || findings.some(({ detail }) => detail.includes('Pops wait for'));
+      const waits = found.errors.some((row) => row.waits && refused.includes(row.consumer_group));
+      return (isPaused || waits) && <Details queue={queue} found={found} refused={refused} isPaused={isPaused} />;
+    }}</Loaded>
   );
 }

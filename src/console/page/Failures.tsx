@@ -7,6 +7,7 @@ import type { FailedJob, FailureGroup, QueueOfFailure } from '../common/answers'
 import { ActionDialog, useDialog } from './ActionDialog';
 import { useReadOnRequest } from './api';
 import { count, local, partOf, plural } from './format';
+import { Pages, useSkip } from './Pages';
 import { Count, Empty, Excerpt, Go, Grid, Loaded, Name, Panel, Time, WhyNot } from './parts';
 import { to, useParams, useTitle } from './routes';
 
@@ -31,7 +32,7 @@ function Period({ since }: { since?: string }): ReactElement {
   // Whoever asks wants to see the present, not an answer that the page has kept.
   function show(next: string): void {
     void client.invalidateQueries({ queryKey: ['read'], refetchType: next === since ? 'active' : 'none' });
-    change({ since: next, error: undefined, queue: undefined });
+    change({ since: next, error: undefined, queue: undefined, page: undefined });
   }
   const hoursAgo = (hours: number): string => new Date(Date.now() - hours * 3_600_000).toISOString();
   return (
@@ -102,14 +103,27 @@ function MostIn({ group: { queues, most_in } }: { group: FailureGroup }): ReactE
   );
 }
 
-function Errors({ since }: { since: string }): ReactElement {
+function ErrorFilter({ given = '' }: { given?: string }): ReactElement {
+  const [, change] = useParams();
+  const [text, setText] = useState(given);
   return (
-    <Loaded read={useReadOnRequest('failures', { since: timeOf(since) })} height={200}>{({ groups, letters, errors }) => {
-      const unlisted = groups.reduce((left, group) => left - group.letters, letters);
-      const listed = groups.filter((group) => group.error !== null).length;
+    <Group component="form" role="search" gap="xs" align="flex-end" onSubmit={(event) => {
+      event.preventDefault();
+      change({ text: text || undefined, page: undefined });
+    }}>
+      <TextInput type="search" size="xs" label="Error contains" data-search value={text} onChange={(event) => setText(event.target.value)} />
+      <Button type="submit" variant="default" size="xs">Filter</Button>
+    </Group>
+  );
+}
+
+function Errors({ since, text }: { since: string; text?: string }): ReactElement {
+  const read = useReadOnRequest('failures', { since: timeOf(since), text, skip: useSkip('page') });
+  return (
+    <Loaded read={read} height={200}>{({ groups, letters, total }) => {
       return (
-        <Panel title="Errors"
-          note={`${plural(letters, 'dead letter')} ${periodOf(since)}. A # stands for a long number or a UUID.`}>
+        <Panel title="Errors" tools={<ErrorFilter key={text} given={text} />}
+          note={`${plural(letters, 'dead letter')} ${periodOf(since)}, with ${plural(total, 'error')}. A # stands for a long number or a UUID.`}>
           {letters === 0 ? <Empty>No queue that this role can see has such a dead letter.</Empty> : (
             <Grid rows={groups} columns={[
               { title: 'Jobs', is: ['number'], cell: (row) => <b>{count(row.letters)}</b> },
@@ -128,11 +142,7 @@ function Errors({ since }: { since: string }): ReactElement {
               { title: 'Last', is: ['number'], cell: (row) => <Time at={row.last_at} /> },
             ]} />
           )}
-          {unlisted > 0 && (
-            <Text size="xs" c="dimmed" mt="xs">
-              And {plural(unlisted, 'dead letter')} with {plural(errors - listed, 'rarer error')}.
-            </Text>
-          )}
+          <Pages name="page" total={total} />
         </Panel>
       );
     }}</Loaded>
@@ -158,7 +168,7 @@ function Newest({ jobs }: { jobs: FailedJob[] }): ReactElement {
 
 function OneError({ since, error, queue }: { since: string; error: string; queue?: string }): ReactElement {
   const open = useDialog();
-  const read = useReadOnRequest('failed-jobs', { since: timeOf(since), error, queue });
+  const read = useReadOnRequest('failed-jobs', { since: timeOf(since), error, queue, skip: useSkip('page') });
   return (
     <Loaded read={read} height={300}>{({ queues, newest }) => {
       const mayRetry = queues.some((row) => row.may_retry);
@@ -187,10 +197,11 @@ function OneError({ since, error, queue }: { since: string; error: string; queue
             )}
             {queues.length > 0 && !mayRetry && <WhyNot needs="manage">retry them</WhyNot>}
           </Panel>
-          {newest.length > 0 && (
+          {newest.length === 0 ? <Pages name="page" /> : (
             <Panel title="Newest dead letters"
               note={<>{partOf(newest.length, chosen, 'job')}{queue !== undefined && <> in <Name name={queue} /></>}</>}>
               <Newest jobs={newest} />
+              <Pages name="page" total={chosen} />
             </Panel>
           )}
         </>
@@ -200,7 +211,7 @@ function OneError({ since, error, queue }: { since: string; error: string; queue
 }
 
 export function Failures(): ReactElement {
-  const [{ since, error, queue }] = useParams();
+  const [{ since, error, queue, text }] = useParams();
   useTitle('Failures');
   return (
     <Stack>
@@ -210,7 +221,7 @@ export function Failures(): ReactElement {
         <Period key={since} since={since} />
       </Panel>
       {since !== undefined && (error === undefined
-        ? <Errors since={since} />
+        ? <Errors since={since} text={text} />
         : <OneError since={since} error={error} queue={queue} />)}
     </Stack>
   );

@@ -1,28 +1,36 @@
 // The search for one job.
-import { Badge, Button, Stack, Text, TextInput } from '@mantine/core';
+import { Button, Stack, Text, TextInput } from '@mantine/core';
 import { useState } from 'react';
 import type { ReactElement } from 'react';
-import { PAGE_ROWS } from '../common/answers';
+import { PAGE_ROWS, UUID } from '../common/answers';
 import { useRead, useRefresh } from './api';
-import { Empty, Excerpt, Grid, Loaded, Name, Panel, StateBadge } from './parts';
+import { FlowOf } from './Flows';
+import { plural } from './format';
+import { Empty, Excerpt, Grid, HitBadge, Loaded, Name, Panel } from './parts';
 import { useParams, useTitle } from './routes';
 import { WaysToFind } from './Search';
 
 function Hits({ text, queue }: { text: string; queue?: string }): ReactElement {
   return (
-    <Loaded read={useRead('find', { text, queue, all: '1' })}>{(hits) => (hits.length === 0 ? (
-      <Empty>No job was found. A finished one is found by its id only if the extension qlog_jobs keeps its outcome. You can also search for it by its payload.</Empty>
-    ) : (
+    <Loaded read={useRead('find', { text, queue, all: '1' })}>{({ hits, closed }) => (
       <>
-        <Grid rows={hits.slice(0, PAGE_ROWS)} columns={[
-          { title: 'State', cell: ({ state }) => (state === 'done' ? <Badge color="teal">done</Badge> : <StateBadge state={state} />) },
-          { title: 'Queue', cell: (row) => <Name name={row.queue} /> },
-          hits.some((row) => row.consumer_group) && { title: 'Group', is: ['wide'], cell: (row) => <Name name={row.consumer_group} /> },
-          { title: 'Payload or result', is: ['filling'], cell: (row) => <Excerpt queue={row.queue} id={row.message_id} text={row.excerpt} /> },
-        ]} />
-        {hits.length > PAGE_ROWS && <Empty>The search has stopped at the first {PAGE_ROWS}.</Empty>}
+        {hits.length === 0 ? (
+          <Empty>
+            No job was found. A finished one is found only by its id, and only if it has an outcome or its queue has consumed_retention.
+            You can also search for it by its payload.
+          </Empty>
+        ) : (
+          <Grid rows={hits.slice(0, PAGE_ROWS)} columns={[
+            { title: 'State', cell: ({ state }) => <HitBadge state={state} /> },
+            { title: 'Queue', cell: (row) => <Name name={row.queue} /> },
+            hits.some((row) => row.consumer_group) && { title: 'Group', cell: (row) => <Name name={row.consumer_group} /> },
+            { title: 'Payload or result', is: ['filling'], cell: (row) => <Excerpt queue={row.queue} id={row.message_id} text={row.excerpt} /> },
+          ]} />
+        )}
+        {hits.length > PAGE_ROWS && <Empty>The search has stopped at the first {PAGE_ROWS}. Name a queue to see the others.</Empty>}
+        {closed > 0 && <Text size="sm" c="dimmed">The search leaves out {plural(closed, 'queue')} that this role may not read, or that cannot be read now.</Text>}
       </>
-    ))}</Loaded>
+    )}</Loaded>
   );
 }
 
@@ -52,9 +60,10 @@ export function Find(): ReactElement {
       <WaysToFind current="find" />
       <Panel title="Find a job">
         <Form key={JSON.stringify([text, queue])} given={{ text, queue: queue ?? '' }} />
-        <Text size="xs" c="dimmed" my="xs">An id is found at once. Any other search reads the messages, and is quicker in one queue.</Text>
+        <Text size="xs" c="dimmed" my="xs">The id of a flow is found too.</Text>
         {text && <Hits text={text} queue={queue} />}
       </Panel>
+      {UUID.test(text.trim()) && <FlowOf id={text.trim()} title="Flow" />}
     </Stack>
   );
 }

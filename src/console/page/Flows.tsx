@@ -6,6 +6,7 @@ import { ActionDialog, useDialog } from './ActionDialog';
 import { useRead } from './api';
 import { count, partOf, plural } from './format';
 import { NeedsExtension } from './Outcomes';
+import { Pages, useSkip } from './Pages';
 import { Count, Empty, Go, Grid, Loaded, Name, Panel, Time, WhyNot } from './parts';
 import { to, useTitle } from './routes';
 
@@ -93,17 +94,18 @@ function FlowGrid({ flows }: { flows: ListedFlow[] }): ReactElement {
   );
 }
 
-/** The flow of which a job is a member, if the role may see it. */
-export function FlowOf({ id }: { id: string }): ReactElement {
-  return <Loaded read={useRead('flow-list', { id })} height={0}>{(flows) => flows?.[0] && <Panel title="Its flow"><FlowGrid flows={flows} /></Panel>}</Loaded>;
+/** One flow, if the role may see it. */
+export function FlowOf({ id, title = 'Its flow' }: { id: string; title?: string }): ReactElement {
+  return <Loaded read={useRead('flow-list', { id })} height={0}>{(flows) => flows?.[0] && <Panel title={title}><FlowGrid flows={flows} /></Panel>}</Loaded>;
 }
 
 export function Flows(): ReactElement {
   useTitle('Flows');
   return (
-    <Loaded read={useRead('flow-list')} height={300}>{(flows) => (!flows ? <NeedsExtension title="Flows" /> : (
+    <Loaded read={useRead('flow-list', { skip: useSkip('page') })} height={300}>{(flows) => (!flows ? <NeedsExtension title="Flows" /> : (
       <Panel title="Flows" note={flows[0] && `${partOf(flows.length, flows[0].total, 'flow')}, the held ones first and then the oldest open ones`}>
         {flows.length === 0 ? <Empty>This role sees no flow.</Empty> : <FlowGrid flows={flows} />}
+        <Pages name="page" total={flows[0]?.total} />
       </Panel>
     ))}</Loaded>
   );

@@ -2,11 +2,12 @@
 import { Badge, Button, Group, NativeSelect, Pill, Stack, Text, TextInput, Title, UnstyledButton, VisuallyHidden } from '@mantine/core';
 import { useState } from 'react';
 import type { ReactElement, ReactNode } from 'react';
-import { PAGE_ROWS } from '../common/answers';
+import { PAGE_ROWS, SUMMARY_ROWS } from '../common/answers';
 import type { ListedJob, Stage, Wait } from '../common/answers';
 import { useRead, useRefresh } from './api';
 import type { Read } from './api';
 import { count, plural } from './format';
+import { Pages, useSkip } from './Pages';
 import { Empty, Excerpt, Grid, Listing, Loaded, Name, Panel, StateBadge, Time } from './parts';
 import { useParams, useTitle } from './routes';
 import type { Params } from './routes';
@@ -35,11 +36,10 @@ function Stages({ filter }: { filter: Filter }): ReactNode {
   const [, change] = useParams();
 
   // The counts ignore the filter, so that they stay in place when one is chosen.
-  const read = useRead('stages', { all: '1' }, COUNT_EVERY_MS);
-  if (read.data?.length === 0) return null;
+  const read = useRead('stages', { all: '1', skip: useSkip('stages', SUMMARY_ROWS) }, COUNT_EVERY_MS);
+  if (read.data?.length === 0) return <Pages name="stages" />;
   const stages = read.data ?? [];
   const total = stages[0]?.total;
-  const unlisted = stages.reduce((left, stage) => left - stage.count, total ?? 0);
   const note = total === undefined ? 'Counting…'
     : <>{plural(total, 'long job')}, including dead ones, counted <Time at={new Date(read.dataUpdatedAt).toISOString()} />. Choose a line to list its jobs.</>;
   return (
@@ -59,7 +59,7 @@ function Stages({ filter }: { filter: Filter }): ReactNode {
           })}
         </div>
       )}</Loaded>
-      {unlisted > 0 && <Text size="xs" c="dimmed" mt="xs">And {plural(unlisted, 'job')} at other steps or waits.</Text>}
+      {stages[0] && <Pages name="stages" total={stages[0].stages} rows={SUMMARY_ROWS} />}
     </Panel>
   );
 }

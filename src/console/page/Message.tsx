@@ -1,14 +1,15 @@
 // One message: its state and error in each group, its content, and its trace.
-import { Alert, Badge, Button, Group, Paper, SimpleGrid, Stack, Text, Timeline, Title } from '@mantine/core';
+import { Alert, Button, Group, Paper, SimpleGrid, Stack, Text, Timeline, Title } from '@mantine/core';
 import { useMutation } from '@tanstack/react-query';
 import type { ReactElement, ReactNode } from 'react';
 import { TRACE_EVENTS } from '../common/answers';
 import type { Content, Copy, Message as Found, Queue, Timeline as Steps, TraceEvent } from '../common/answers';
 import { useDialog } from './ActionDialog';
-import { download, useRead } from './api';
+import { download, useIsStandby, useRead } from './api';
 import type { Failure } from './api';
 import { BlockersOf } from './Blockers';
 import { ChangeButtons, CorrectDialog, mayChange, RejectDialog, RunAgainDialog } from './dialogs';
+import { End } from './End';
 import { FlowOf } from './Flows';
 import { bytes, hexDump, indented, local, plural } from './format';
 import { HolderOf } from './Holders';
@@ -118,11 +119,12 @@ function Facts({ queue, message }: { queue: Queue; message: Found }): ReactEleme
 }
 
 function Events({ queue, id }: Of): ReactElement {
+  const none = useIsStandby() ? 'Only the primary has the traces.' : 'No event of this message was recorded.';
   const colourOf = (event: string): string => (event === 'acked' ? 'teal' : /nacked|rejected|dead|expired|rolled back/.test(event) ? 'red' : 'indigo');
   const about = ({ attempt, consumer_group, application_name, role, client, trace_id }: TraceEvent): string =>
     [attempt && `attempt ${attempt}`, consumer_group && `group ${consumer_group}`, application_name, role, client, trace_id && `trace ${trace_id}`].filter(Boolean).join(' · ');
   return (
-    <Loaded read={useRead('trace', { queue: queue.queue, id })}>{(events) => (events.length === 0 ? <Empty>No event of this message was recorded.</Empty> : (
+    <Loaded read={useRead('trace', { queue: queue.queue, id })}>{(events) => (events.length === 0 ? <Empty>{none}</Empty> : (
       <Timeline bulletSize={10} lineWidth={2} className="trace">
         {events.map((event, i) => (
           <Timeline.Item key={i} mt={i > 0 ? 'sm' : 0} styles={{ itemBullet: { border: 0, background: `var(--mantine-color-${colourOf(event.event)}-6)` } }}>
@@ -151,36 +153,6 @@ function Trace({ queue, id }: Of): ReactElement {
 function Membership({ headers }: { headers?: Content | null }): ReactNode {
   const flow = headers?.text.match(/"qlog_flow": "([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})"\}$/)?.[1];
   return flow && <FlowOf id={flow} />;
-}
-
-const ENDS = {
-  acked: { colour: 'teal', badge: 'finished', text: 'No group waits for this message any more.' },
-  cancelled: { colour: 'yellow', badge: 'cancelled', text: 'The message was deleted before it was done.' },
-  expired: { colour: 'yellow', badge: 'expired', text: 'Its time to live ended before it was done.' },
-  unknown: { colour: 'gray', badge: 'finished', text: 'No group waits for this message any more. Only an outcome or a trace would tell whether it was done or deleted.' },
-  gone: { colour: 'gray', badge: 'gone', text: 'The message is finished or deleted, or the queue never had it.' },
-};
-
-/** The events of a trace with which a message leaves a group. */
-const LAST_EVENTS: Record<string, keyof typeof ENDS> = { 'acked': 'acked', 'cancelled': 'cancelled', 'ttl expired': 'expired' };
-
-function EndLine({ end }: { end: keyof typeof ENDS }): ReactElement {
-  const { colour, badge, text } = ENDS[end];
-  return <Group gap="xs" mt="xs"><Badge color={colour}>{badge}</Badge><Text size="sm">{text}</Text></Group>;
-}
-
-/** The ack of one group does not make up for a delete in another. */
-function TracedEnd({ queue, id, otherwise }: Of & { otherwise: keyof typeof ENDS }): ReactElement {
-  const ends = useRead('trace', { queue: queue.queue, id }).data?.flatMap(({ event }) => LAST_EVENTS[event] ?? []) ?? [];
-  return <EndLine end={ends.find((end) => end !== 'acked') ?? ends[0] ?? otherwise} />;
-}
-
-/** How a message has left its last group. The server does not store that, so it is green only with an outcome or a traced ack. */
-function End({ queue, id, isKnown }: Of & { isKnown: boolean }): ReactElement {
-  const hasOutcome = Boolean(useRead('outcomes', { queue: queue.queue, id }).data?.finished.length);
-  if (hasOutcome) return <EndLine end="acked" />;
-  const end = isKnown ? 'unknown' : 'gone';
-  return Number(queue.options.trace_every) > 0 ? <TracedEnd queue={queue} id={id} otherwise={end} /> : <EndLine end={end} />;
 }
 
 function RunAgain({ queue, id }: Of): ReactElement {

@@ -3,12 +3,13 @@ import { Button, Group, Loader, NativeSelect, Paper, Pill, Progress, Text, TextI
 import { useState } from 'react';
 import type { ReactElement } from 'react';
 import { Link } from 'wouter';
-import { UUID } from '../common/answers';
+import { SUMMARY_ROWS, UUID } from '../common/answers';
 import type { MessageRow, Queue } from '../common/answers';
 import type { Filter, Picked, State } from '../common/requests';
 import { useRead, useRefresh } from './api';
-import { ChangeButtons, isNarrowed, mayChange } from './dialogs';
+import { ChangeButtons, isNarrowed, KeyButton, mayChange } from './dialogs';
 import { count, plural, short } from './format';
+import { Pages, useSkip } from './Pages';
 import { usePage } from './paging';
 import type { Page } from './paging';
 import { DiedAt, Empty, Go, Grid, Loaded, Name, Panel, STATES, Time, WhyNot } from './parts';
@@ -46,13 +47,12 @@ function States({ queue, filter }: { queue: Queue; filter: Filter }): ReactEleme
   );
 }
 
-function Reasons({ filter: { queue, group, reason: chosen } }: { filter: Filter }): ReactElement | null {
+function Reasons({ filter: { queue, group, reason: chosen }, hasGroups }: { filter: Filter; hasGroups: boolean }): ReactElement {
   const [{ counted }, change] = useParams();
-  const read = useRead('reasons', { queue, group, all: counted && '1' });
-  if (read.data?.letters === 0) return null;
-  const unlisted = read.data?.reasons.reduce((left, reason) => left - reason.count, read.data.letters) ?? 0;
+  const read = useRead('reasons', { queue, group, all: counted && '1', skip: useSkip('reasons', SUMMARY_ROWS) });
+  if (read.data?.letters === 0) return <Pages name="reasons" />;
   return (
-    <Panel title="Reasons" note={read.data?.sampled && `Among the newest ${plural(read.data.letters, 'dead letter')}`}
+    <Panel title="Reasons" note={read.data?.sampled && `Among ${hasGroups && group === undefined ? 'only' : 'the newest'} ${plural(read.data.letters, 'dead letter')}`}
       tools={read.data?.sampled && <Button variant="default" size="xs" onClick={() => change({ counted: 'all' }, true)}>Count all</Button>}>
       <Loaded read={read}>{({ reasons, letters }) => (
         <div className="reasons">
@@ -63,7 +63,7 @@ function Reasons({ filter: { queue, group, reason: chosen } }: { filter: Filter 
           ))}
         </div>
       )}</Loaded>
-      {unlisted > 0 && <Text size="xs" c="dimmed" mt="xs">And {plural(unlisted, 'dead letter')} with other reasons.</Text>}
+      {read.data && <Pages name="reasons" total={read.data.total} rows={SUMMARY_ROWS} />}
     </Panel>
   );
 }
@@ -102,6 +102,7 @@ function Filters({ queue, filter }: { queue: Queue; filter: Filter }): ReactElem
           onChange={({ target: { value } }) => change({ group: value === 'all' ? undefined : value.slice(1), ...FIRST_PAGE })} />
       )}
       <Button type="submit" variant="default" size="xs">Filter</Button>
+      {filter.key && <KeyButton kind={filter.state === 'paused' ? 'resume' : 'pause'} queue={queue} partition={filter.key} group={filter.group} />}
       {(filter.key === '' || filter.reason !== undefined) && (
         <Group gap="xs" w="100%">{filter.key === '' && pill('Without a key', 'key')}{filter.reason !== undefined && pill(`Reason: ${filter.reason}`, 'reason')}</Group>
       )}
@@ -122,6 +123,17 @@ function Pager({ page }: { page: Page }): ReactElement | null {
       {button('Last', later, { before: 'end' })}
     </Group>
   ) : null;
+}
+
+function DeadOrder({ byGroup }: { byGroup?: boolean }): ReactElement {
+  const [{ deaths }, change] = useParams();
+  if (!byGroup) return <> The newest come first.</>;
+  return (
+    <>
+      {' '}They come group by group, each with its newest first.
+      {!deaths && <Button variant="subtle" size="compact-xs" onClick={() => change({ deaths: 'all', ...FIRST_PAGE })}>Sort all by time</Button>}
+    </>
+  );
 }
 
 const keyOf = (row: MessageRow): string => `${row.message_id} ${row.consumer_group}`;
@@ -183,7 +195,8 @@ function List({ queue, filter }: { queue: Queue; filter: Filter }): ReactElement
     <>
       <Group justify="space-between" gap="xs" className="toolbar">
         <Text size="xs" c="dimmed">
-          {STATES[state].meaning}{!queue.may.read && ' This role may not read payloads and errors.'}
+          {STATES[state].meaning}{state === 'dead' && read.data && <DeadOrder byGroup={read.data.byGroup} />}
+          {!queue.may.read && ' This role may not read payloads and errors.'}
           {state === 'delayed' && queue.may.read && <> So are <Go href={to('long-jobs', { queue: queue.queue })}>long jobs</Go> that wait.</>}
         </Text>
         {!changes && <WhyNot needs={state === 'dead' ? 'manage' : 'pop or manage'}>change them</WhyNot>}
@@ -231,7 +244,7 @@ export function Messages(): ReactElement {
       return (
         <>
           <States queue={queue} filter={filter} />
-          {state === 'dead' && queue.may.read && <Reasons filter={filter} />}
+          {state === 'dead' && queue.may.read && <Reasons filter={filter} hasGroups={queue.groups.length > 1} />}
           <Paper component="section" aria-label="Messages" className="panel">
             <Filters queue={queue} filter={filter} />
             <List key={JSON.stringify(filter)} queue={queue} filter={filter} />

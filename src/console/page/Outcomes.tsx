@@ -5,6 +5,7 @@ import { PAGE_ROWS } from '../common/answers';
 import type { Queue } from '../common/answers';
 import { useRead } from './api';
 import { count, duration, indented, partOf } from './format';
+import { Pages, useSkip } from './Pages';
 import { Empty, Excerpt, Grid, Listing, Loaded, Name, Panel, Time } from './parts';
 import { QueueFrame } from './QueueFrame';
 import { useParams } from './routes';
@@ -45,19 +46,20 @@ export function OutcomeOf({ queue: { queue, groups }, id }: { queue: Queue; id: 
 function Lists({ queue: { queue, groups } }: { queue: Queue }): ReactElement {
   const [{ before }, change] = useParams();
   return (
-    <Loaded read={useRead('outcomes', { queue, before })} height={300}>{(found) => {
+    <Loaded read={useRead('outcomes', { queue, before, skip: useSkip('running') })} height={300}>{(found) => {
       if (!found) return <NeedsExtension title="Finished jobs" />;
       const { running } = found;
       const page = found.finished.slice(0, PAGE_ROWS);
       const hasOlder = found.finished.length > PAGE_ROWS;
       return (
         <>
-          {running[0] && (
+          {!running[0] ? <Pages name="running" /> : (
             <Panel title="In progress" note={partOf(running.length, running[0].total, 'running job')}>
               <Grid rows={running} columns={[
                 { title: 'Progress', is: ['filling'], cell: (row) => <Excerpt queue={queue} id={row.message_id} text={row.progress} /> },
                 { title: 'Reported', is: ['number'], cell: (row) => <Time at={row.reported_at} /> },
               ]} />
+              <Pages name="running" total={running[0].total} />
             </Panel>
           )}
           <Panel title="Finished jobs" note="The newest come first">

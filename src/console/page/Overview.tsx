@@ -1,15 +1,18 @@
 // The first view of a queue: its findings, figures, plots, groups, keys and leases.
 import { Button, Group, SegmentedControl, SimpleGrid, VisuallyHidden } from '@mantine/core';
 import type { ReactElement } from 'react';
+import { SHORT_PAGE_ROWS } from '../common/answers';
 import type { Queue, QueueSample } from '../common/answers';
 import { useDialog } from './ActionDialog';
 import { useRead } from './api';
 import { BackOff } from './BackOff';
-import { LeaseDialog } from './dialogs';
-import { Findings } from './Findings';
+import { KeyButton, LeaseDialog } from './dialogs';
+import { Findings, useHealth } from './Findings';
 import { count, duration, partOf, plural, short } from './format';
+import { HeldKeys } from './HeldKeys';
 import { Holder } from './Holders';
 import { limitBehind } from './limits';
+import { Pages, useSkip } from './Pages';
 import { Count, Empty, Figures, Go, Grid, Loaded, Name, Panel, Time } from './parts';
 import { Plot } from './Plot';
 import type { Chart } from './Plot';
@@ -38,7 +41,7 @@ const BLOCKED_BY: Record<string, string> = {
   lease: 'an earlier message is leased',
   retry: 'the next message waits for its retry',
   delay: 'an earlier message is postponed, such as a job that sleeps',
-  pause: 'pops are paused',
+  pause: 'its pops are paused',
   back_off: 'a job has found its service unavailable',
   order: 'an earlier message is being committed',
   limit: 'too many messages are leased',
@@ -88,8 +91,9 @@ function Keys({ queue: details }: { queue: Queue }): ReactElement {
   const { queue, groups } = details;
   const popsArePaused = details.paused === 'pop' || details.paused === 'both';
   const link = (key: string, state?: string): ReactElement => <Go href={to('messages', { queue, state, key })}><Name name={key} empty="no key" /></Go>;
+  const read = useRead('keys', { queue, skip_busiest: useSkip('busiest', SHORT_PAGE_ROWS), skip_blocked: useSkip('blocked', SHORT_PAGE_ROWS) });
   return (
-    <Loaded read={useRead('keys', { queue })}>{({ busiest, blocked }) => (
+    <Loaded read={read}>{({ busiest, blocked }) => (
       <SimpleGrid cols={{ base: 1, md: 2 }}>
         <Panel title="Busiest keys" note={`${partOf(busiest.length, busiest[0]?.total ?? 0, 'key')}. Each is a partition, and is delivered in order`}>
           {busiest.length === 0 ? <Empty>No key has had a message.</Empty> : (
@@ -97,8 +101,13 @@ function Keys({ queue: details }: { queue: Queue }): ReactElement {
               { title: 'Key', is: ['main'], cell: (row) => link(row.partition) },
               { title: 'Waiting', is: ['number'], cell: (row) => <Count n={row.waiting} /> },
               { title: 'Last push', is: ['number'], cell: (row) => <Time at={row.last_push} /> },
+              details.may.manage && {
+                title: 'Action', head: <VisuallyHidden>Action</VisuallyHidden>, is: ['number'],
+                cell: (row) => row.partition && row.waiting > 0 && <KeyButton kind="pause" queue={details} partition={row.partition} />,
+              },
             ]} />
           )}
+          <Pages name="busiest" total={busiest[0]?.total} rows={SHORT_PAGE_ROWS} />
         </Panel>
         <Panel title="Blocked keys" note={`${partOf(blocked.length, blocked[0]?.total ?? 0, 'key')} whose messages wait, although a pop finds none`}>
           {blocked.length === 0 ? <Empty>No key is blocked.</Empty> : (
@@ -110,6 +119,7 @@ function Keys({ queue: details }: { queue: Queue }): ReactElement {
               { title: 'Ends', is: ['number', 'wide'], cell: (row) => <Time at={row.blocked_until} /> },
             ]} />
           )}
+          <Pages name="blocked" total={blocked[0]?.total} rows={SHORT_PAGE_ROWS} />
         </Panel>
       </SimpleGrid>
     )}</Loaded>
@@ -117,17 +127,19 @@ function Keys({ queue: details }: { queue: Queue }): ReactElement {
 }
 
 function Leases({ queue: { queue, groups, may } }: { queue: Queue }): ReactElement {
-  const read = useRead('leases', { queue });
+  const read = useRead('leases', { queue, skip: useSkip('leases') });
   const open = useDialog();
   const { count: all = 0, oldest: listed = [] } = read.data ?? {};
   return (
-    <Panel title="Leases" note={all > listed.length && `The oldest of ${plural(all, 'lease')}`}>
+    <Panel title="Leases" note={all > listed.length && `${plural(all, 'lease')}, the oldest first`}>
       <Loaded read={read}>{({ oldest }) => (oldest.length === 0 ? <Empty>No consumer holds a message.</Empty> : (
         <Grid rows={oldest} keyOf={(row) => row.lease_id ?? row.leased_at} columns={[
           { title: 'Holder', is: ['main'], cell: (row) => <Holder lease={row} /> },
           groups.length > 1 && { title: 'Group', is: ['wide'], cell: (row) => <Name name={row.consumer_group} /> },
           { title: 'Key', is: ['wide'], cell: (row) => <Name name={row.partition} empty="no key" /> },
-          { title: 'Messages', is: ['number', 'wide'], cell: (row) => <Count n={row.messages} /> },
+          { title: 'Messages', is: ['number'], cell: ({ consumer_group: group, partition: key, messages }) => (
+            <Go href={to('messages', { queue, state: 'leased', group, key: key ?? undefined })}>{count(messages)}</Go>
+          ) },
           { title: 'Taken', is: ['number'], cell: (row) => <Time at={row.leased_at} /> },
           { title: 'Renewals', is: ['number', 'wide'], cell: (row) => <Count n={row.renewals} /> },
           { title: 'Ends', is: ['number', 'wide'], cell: (row) => (row.in_transaction ? 'with its transaction' : <Time at={row.leased_until} />) },
@@ -137,6 +149,7 @@ function Leases({ queue: { queue, groups, may } }: { queue: Queue }): ReactEleme
           },
         ]} />
       ))}</Loaded>
+      {read.data && <Pages name="leases" total={all} />}
     </Panel>
   );
 }
@@ -144,7 +157,7 @@ function Leases({ queue: { queue, groups, may } }: { queue: Queue }): ReactEleme
 function Summary({ queue: { queue, depth, oldest, rates, dead } }: { queue: Queue }): ReactElement {
   return (
     <>
-      <Loaded read={useRead('health', { queue })} height={0}>{(health) => <Findings health={health} named={false} />}</Loaded>
+      <Loaded read={useHealth(queue)} height={0}>{(health) => <Findings health={health} named={false} />}</Loaded>
       <Figures figures={[
         { label: 'Depth', value: count(depth) },
         { label: 'Oldest', value: duration(oldest) },
@@ -163,6 +176,7 @@ export function Overview(): ReactElement {
       <>
         <Summary queue={queue} />
         <BackOff queue={queue} />
+        <HeldKeys queue={queue} />
         <Plots queue={queue.queue} />
         <Groups queue={queue} />
         <WorkOfQueue queue={queue.queue} />

@@ -5,6 +5,7 @@ import { useEffect, useMemo, useRef } from 'react';
 import type { ReactElement } from 'react';
 import uPlot from 'uplot';
 import type { Sample } from '../common/answers';
+import { useIsStandby } from './api';
 import { bytes, duration, local } from './format';
 import { Panel } from './parts';
 
@@ -27,6 +28,13 @@ const STEPS = new Map([
 const css = (name: string): string => getComputedStyle(document.documentElement).getPropertyValue(name);
 const tint = (colour: string): string => css(`--mantine-color-${colour}-6`);
 const fromZero: uPlot.Range.Function = (_, __, max) => [0, max > 0 ? 1.08 * max : 1];
+
+/** A value between two gaps has no line, so it gets a dot. */
+const LONE_POINTS: uPlot.Series.Points = {
+  show: false,
+  size: 4,
+  filter: (plot, series) => Array.from(plot.data[series] ?? []).flatMap((value, i, all) => (value != null && all[i - 1] == null && all[i + 1] == null ? i : [])),
+};
 
 /** The plot is made anew only if its options change, so that new data leaves the cursor and the hidden lines alone. */
 function Canvas({ options, data, width, height, label }: {
@@ -63,7 +71,7 @@ function optionsOf<Figure extends string>({ lines, format }: Chart<Figure>): Par
     series: [
       { label: 'at', class: 'moment', value: (plot, at, _, i) => local(1000 * (i === null ? plot.data[0].at(-1) ?? 0 : at)).slice(11) },
       ...lines.map(({ label, colour }, n): uPlot.Series => ({
-        label, width: 1.5, points: { show: false }, stroke: () => tint(colour), fill: n === 0 ? () => `${tint(colour)}1c` : undefined,
+        label, width: 1.5, points: LONE_POINTS, stroke: () => tint(colour), fill: n === 0 ? () => `${tint(colour)}1c` : undefined,
         value: (plot, value, series, i) => format(i === null ? plot.data[series]?.at(-1) : value),
       })),
     ],
@@ -76,7 +84,8 @@ export function Plot<Figure extends string>({ chart, samples }: { chart: Chart<F
   const data = useMemo<uPlot.AlignedData>(
     () => [samples.map((sample) => sample.at), ...chart.lines.map(({ figure }) => samples.map((sample) => sample[figure]))], [chart, samples]);
   const known = samples.some((sample) => chart.lines.some(({ figure }) => sample[figure] !== null));
-  const blank = samples.length < 2 ? 'Not enough history yet' : !known && 'Nothing in this period';
+  const tooFew = useIsStandby() ? 'A standby records no history' : 'Not enough history yet';
+  const blank = samples.length < 2 ? tooFew : !known && 'Nothing was recorded in this period';
   return (
     <Panel title={chart.title} note={chart.note}>
       <div ref={ref}>
@@ -92,10 +101,11 @@ const SMALL: Partial<uPlot.Options> = {
   legend: { show: false },
   axes: [{ show: false }, { show: false }],
   scales: { x: { time: false }, y: { range: fromZero } },
-  series: [{}, { width: 1.25, points: { show: false }, stroke: () => tint('indigo'), fill: () => `${tint('indigo')}24` }],
+  series: [{}, { width: 1.25, points: LONE_POINTS, stroke: () => tint('indigo'), fill: () => `${tint('indigo')}24` }],
 };
 
-export function SmallPlot({ values }: { values: number[] }): ReactElement {
+export function SmallPlot({ values }: { values: (number | null)[] }): ReactElement {
   const data = useMemo<uPlot.AlignedData>(() => [values.map((_, i) => i), values], [values]);
-  return <Canvas options={SMALL} data={data} width={160} height={26} label={`Depth from ${values[0]} to ${values.at(-1)}`} />;
+  const label = `Depth from ${values[0] ?? 'unknown'} to ${values.at(-1) ?? 'unknown'}`;
+  return <Canvas options={SMALL} data={data} width={160} height={26} label={label} />;
 }

@@ -1,17 +1,18 @@
 // The view of all queues.
-import { Badge, Kbd, Pagination, Stack, Text, TextInput, Title, UnstyledButton, VisuallyHidden } from '@mantine/core';
+import { Badge, Kbd, Stack, Text, TextInput, Title, UnstyledButton, VisuallyHidden } from '@mantine/core';
 import type { ReactElement, ReactNode } from 'react';
 import { PAGE_ROWS } from '../common/answers';
 import type { Health, QueueSummary, Rates, RunTime, Trend } from '../common/answers';
 import { useRead } from './api';
-import { Findings, SEVERITY_COLOURS } from './Findings';
+import { Findings, SEVERITY_COLOURS, useHealth } from './Findings';
 import { count, duration, plural, short } from './format';
+import { Pages, useSkip } from './Pages';
 import { Count, Empty, Figures, Go, Grid, Listing, Loaded, Name, Panel } from './parts';
 import type { Column } from './parts';
 import { SmallPlot } from './Plot';
 import { to, useParams, useTitle } from './routes';
 
-interface Row extends QueueSummary { worst?: Health['queues'][number]; depths?: number[]; runs?: RunTime }
+interface Row extends QueueSummary { worst?: Health['queues'][number]; depths?: Trend['depths']; runs?: RunTime }
 
 const names = new Intl.Collator(undefined, { numeric: true });
 
@@ -59,17 +60,17 @@ function Totals({ rows }: { rows: Row[] }): ReactElement {
 
 function RunTimeOf({ row: { runs } }: { row: Row }): ReactElement {
   if (!runs) return <span className="faint">–</span>;
-  const title = `Of the last ${plural(runs.jobs, 'job')}, 95% took at most this long, and half at most ${duration(runs.median)}.`;
+  const title = `Of the last ${plural(runs.jobs, 'job')} that succeeded, 95% took at most this long, and half at most ${duration(runs.median)}.`;
   return <span title={title}>{duration(runs.p95)}</span>;
 }
 
 function List({ rows }: { rows: Row[] }): ReactElement {
-  const [{ search = '', sort = 'queue', reversed, page = '1' }, change] = useParams();
+  const [{ search = '', sort = 'queue', reversed }, change] = useParams();
+  const skip = Number(useSkip('page') ?? 0);
   const by = Object.hasOwn(SORTS, sort) ? SORTS[sort] : undefined;
   const found = rows.filter((row) => row.queue.toLowerCase().includes(search.toLowerCase()))
     .sort((a, b) => (reversed ? -1 : 1) * ((by ? by(b) - by(a) : 0) || names.compare(a.queue, b.queue)));
-  const pages = Math.ceil(found.length / PAGE_ROWS);
-  const at = Math.max(1, Math.min(Number(page) || 1, pages));
+  const hasRunTimes = rows.some((row) => row.runs);
 
   const sortable = (key: string, title: string, is: Column<Row>['is'], cell: Column<Row>['cell']): Column<Row> => ({
     title, is, cell,
@@ -80,12 +81,13 @@ function List({ rows }: { rows: Row[] }): ReactElement {
     <span className={!rates?.[name] ? 'faint' : name === 'failed' ? 'alarming' : undefined}>{short(rates?.[name])}</span>);
 
   return (
-    <Panel title={search ? `${count(found.length)} of ${plural(rows.length, 'queue')}` : plural(rows.length, 'queue')} tools={
+    <Panel title={search ? `${count(found.length)} of ${plural(rows.length, 'queue')}` : plural(rows.length, 'queue')}
+      note={hasRunTimes && <span className="wide">Run times count only the jobs that have succeeded, and no failed attempt.</span>} tools={
       <TextInput type="search" size="xs" aria-label="Search queues" leftSection={<Text size="xs">Search</Text>} leftSectionWidth={58} leftSectionPointerEvents="none" w={240}
         rightSection={<Kbd size="xs" visibleFrom="sm">/</Kbd>} data-search value={search}
         onChange={(event) => change({ search: event.target.value || undefined, page: undefined }, true)} />
     }>
-      <Grid rows={found.slice((at - 1) * PAGE_ROWS, at * PAGE_ROWS)} keyOf={(row) => row.queue} columns={[
+      <Grid rows={found.slice(skip, skip + PAGE_ROWS)} keyOf={(row) => row.queue} columns={[
         sortable('queue', 'Queue', ['main'], ({ queue, worst, paused }) => (
           <div className="titled">
             <Go href={to('queue', { queue })}><Name name={queue} /></Go>
@@ -101,21 +103,18 @@ function List({ rows }: { rows: Row[] }): ReactElement {
         rate('pushed', 'Pushed/s'),
         rate('acked', 'Acked/s'),
         rate('failed', 'Failed/s'),
-        rows.some((row) => row.runs) && sortable('runs', 'Run time p95', ['number', 'wide'], (row) => <RunTimeOf row={row} />),
+        hasRunTimes && sortable('runs', 'Run time p95', ['number', 'wide'], (row) => <RunTimeOf row={row} />),
         sortable('dead', 'Dead', ['number'], ({ queue, dead }) =>
           (dead > 0 ? <Go href={to('messages', { queue, state: 'dead' })}><Count n={dead} alarming /></Go> : <Count n={0} />)),
       ]} />
       {found.length === 0 && <Empty>No queue has this in its name.</Empty>}
-      {pages > 1 && (
-        <Pagination mt="sm" size="sm" total={pages} value={at} onChange={(next) => change({ page: String(next) })}
-          getControlProps={(control) => ({ 'aria-label': `${control} page` })} />
-      )}
+      <Pages name="page" total={found.length} />
     </Panel>
   );
 }
 
 export function Queues(): ReactElement {
-  const [queues, health, trends] = [useRead('queues'), useRead('health'), useRead('trends', {}, 10_000)];
+  const [queues, health, trends] = [useRead('queues'), useHealth(), useRead('trends', {}, 10_000)];
   const runTimes = useRead('run-times', {}, 30_000);
   useTitle('Queues');
   return (

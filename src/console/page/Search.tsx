@@ -1,5 +1,5 @@
-// The search for finished jobs by their payload, in all queues or in one.
-import { Alert, Badge, Button, Group, Loader, Stack, Text, TextInput } from '@mantine/core';
+// The search for jobs by their payload, in all queues or in one.
+import { Alert, Button, Group, Loader, Stack, Text, TextInput } from '@mantine/core';
 import { useInfiniteQuery, useQueryClient } from '@tanstack/react-query';
 import { useEffect, useState } from 'react';
 import type { ReactElement, ReactNode } from 'react';
@@ -9,7 +9,7 @@ import type { KeptHit, KeptPlace, KeptSearch, Queue } from '../common/answers';
 import { get, ON_REQUEST } from './api';
 import type { Failure } from './api';
 import { count, plural } from './format';
-import { Empty, Excerpt, Go, Grid, Listing, Name, Panel, ProblemNote, StateBadge, Time } from './parts';
+import { Empty, Excerpt, Go, Grid, HitBadge, Listing, Name, Panel, ProblemNote, Time } from './parts';
 import { to, useParams, useTitle } from './routes';
 
 /** The page reads so many messages by itself. Each further stretch needs a click. */
@@ -51,7 +51,7 @@ function HowToKeep({ queue }: { queue?: string }): ReactElement {
 function LeftOut({ queues, queue }: { queues: KeptSearch['queues']; queue?: string }): ReactNode {
   const { searched, keep_nothing, unreadable, damaged } = queues;
   const reasons = [
-    keep_nothing > 0 && `${plural(keep_nothing, 'queue')} without consumed_retention`,
+    keep_nothing > 0 && `the finished jobs of ${plural(keep_nothing, 'queue')} without consumed_retention`,
     unreadable > 0 && `${plural(unreadable, 'queue')} whose payloads this role may not read`,
     damaged > 0 && `${plural(damaged, 'queue')} out of service`,
   ].filter(Boolean);
@@ -61,11 +61,6 @@ function LeftOut({ queues, queue }: { queues: KeptSearch['queues']; queue?: stri
       {keep_nothing > 0 && <HowToKeep queue={queue} />}
     </Alert>
   );
-}
-
-function HitBadge({ state }: Pick<KeptHit, 'state'>): ReactElement {
-  if (state === 'done') return <Badge color="teal">done</Badge>;
-  return state === 'finished' ? <Badge color="gray">finished</Badge> : <StateBadge state={state} />;
 }
 
 function Hits({ hits, named }: { hits: KeptHit[]; named: boolean }): ReactElement {
@@ -96,7 +91,8 @@ function Results({ wanted }: { wanted: Wanted }): ReactElement {
   });
   const parts = data?.pages ?? [];
   const hits = parts.flatMap((part) => part.hits);
-  const searched = parts.reduce((sum, part) => sum + part.searched, 0);
+  const searched = parts.reduce((sum, part) => sum + part.searched + part.unfinished, 0);
+  const unfinished = parts.reduce((sum, part) => sum + part.unfinished, 0);
   const last = parts.at(-1);
 
   const [goal, setGoal] = useState({ searched: STRETCH, hits: PAGE_ROWS });
@@ -130,14 +126,17 @@ function Results({ wanted }: { wanted: Wanted }): ReactElement {
           <Group gap="xs" justify="space-between">
             <Text size="sm">
               The search has <b>not covered everything</b>.
-              It has read {count(searched)} of {plural(searched + last.left, 'message')}.
+              {last.left > 0
+                ? ` It has read ${count(searched)} of ${plural(searched + last.left, 'message')} that the queues keep, and no delayed job or dead letter yet.`
+                : ` It has read ${plural(searched, 'message')}, but not all unfinished jobs and dead letters.`}
             </Text>
             <Button variant="default" size="xs" onClick={searchOn}>Search on</Button>
           </Group>
         </Alert>
-      ) : last.queues.searched > 0 && (
+      ) : last.queues.searched + unfinished > 0 && (
         <Text size="sm" role="status" my="xs">
-          The search has read all that is kept: {plural(searched, 'message')} in {plural(last.queues.searched, 'queue')}.
+          The search has read all that is kept: {plural(searched - unfinished, 'message')} in {plural(last.queues.searched, 'queue')}
+          {unfinished > 0 && `, and ${plural(unfinished, 'unfinished job')} or ${unfinished === 1 ? 'dead letter' : 'dead letters'}, counted for each group`}.
         </Text>
       ))}
       {!isBusy && !last && !error && <Empty>The search was stopped.</Empty>}
@@ -189,7 +188,7 @@ export function PayloadSearch({ within }: { within?: Queue }): ReactElement {
   if (within && !keepsJobs(within)) return <Panel title={title}><HowToKeep queue={queue} /></Panel>;
   return (
     <Panel title={title}
-      note="Reads the jobs that queues keep with consumed_retention, the newest of each key first. Spaces and case do not count.">
+      note="Reads the jobs that queues keep with consumed_retention, the newest of each key first, and then all unfinished ones. Spaces and case do not count.">
       <Form key={JSON.stringify(given)} given={given} hasQueue={within !== undefined} onSearch={search} />
       {text && <Results key={JSON.stringify([given, round])} wanted={given} />}
     </Panel>

@@ -1,9 +1,11 @@
 // The view of the server: its limits, disk, replication and workers.
 import { Badge, Group, Progress, SimpleGrid, Stack, Text, Title } from '@mantine/core';
 import type { ReactElement } from 'react';
+import { SUMMARY_ROWS } from '../common/answers';
 import type { Duties, Resources, ServerSample, Status } from '../common/answers';
 import { useRead } from './api';
 import { bytes, count, duration, partOf } from './format';
+import { Pages, useSkip } from './Pages';
 import { Count, Empty, Figures, Go, Grid, Loaded, Name, Panel, ProblemNote, Time } from './parts';
 import { Plot } from './Plot';
 import type { Chart } from './Plot';
@@ -51,6 +53,7 @@ function Limits({ limits }: Pick<Resources, 'limits'>): ReactElement {
         },
         { title: 'At the limit', is: ['wide'], cell: ({ resource }) => <span className="faint">{LIMITS[resource]?.[1] ?? 'further ones are refused'}</span> },
       ]} />
+      <Pages name="limits" total={limits[0]?.total} rows={SUMMARY_ROWS} />
     </Panel>
   );
 }
@@ -94,7 +97,8 @@ function Workers({ workers }: Pick<Duties, 'workers'>): ReactElement {
 }
 
 function Monitored({ status }: { status: Status }): ReactElement {
-  const [duties, resources, history] = [useRead('duties'), useRead('resources'), useRead('server-history', {}, 10_000)];
+  const skip = useSkip('limits', SUMMARY_ROWS);
+  const [duties, resources, history] = [useRead('duties'), useRead('resources', { skip }), useRead('server-history', {}, 10_000)];
   const [state, log] = [duties.data?.state, resources.data?.log];
   return (
     <>

@@ -1,18 +1,19 @@
-// The handlers and schedules that the server runs: their own page, and their part of a queue's page.
+// Handlers, and the schedules of the server and of runners: their own page, and their part of a queue's page.
 import { Badge, Button, Flex, Stack, Text, TextInput, Title, VisuallyHidden } from '@mantine/core';
 import type { ReactElement, ReactNode } from 'react';
-import type { CheckedSchedule, Handler, JudgedHandler, JudgedSchedule, Schedule, Verdict } from '../common/answers';
+import type { Checked, Handler, JudgedHandler, JudgedSchedule, Reads, RunnerSchedules as OfRunners, Schedule, Tick, Verdict } from '../common/answers';
 import { ActionDialog, useDialog } from './ActionDialog';
 import { useRead } from './api';
-import { Findings } from './Findings';
+import type { Read } from './api';
+import { Findings, useHealth } from './Findings';
 import { count, partOf } from './format';
+import { Pages, useSkip } from './Pages';
 import { Count, Empty, Go, Grid, Loaded, Name, Panel, Time } from './parts';
-import { RunnerSchedules } from './RunnerSchedules';
 import { to, useParams, useTitle } from './routes';
 
 const HANDLER_COLOURS: Record<string, string> = { held: 'red', waiting: 'orange', running: 'blue' };
 
-const VERDICTS: Record<Verdict | 'ended', { colour: string; why?: (row: JudgedSchedule) => string }> = {
+const VERDICTS: Record<Verdict | 'ended', { colour: string; why?: (row: Tick) => string }> = {
   'held': { colour: 'red', why: ({ held }) => `Held: ${held}` },
   'dead': { colour: 'red', why: ({ tick_error }) => `The last tick has died${tick_error === null ? '.' : `: ${tick_error}`}` },
   'handler held': { colour: 'red', why: ({ handler_held }) => `The handler of its queue is held: ${handler_held}` },
@@ -20,15 +21,22 @@ const VERDICTS: Record<Verdict | 'ended', { colour: string; why?: (row: JudgedSc
   'late': { colour: 'orange', why: () => 'A tick is overdue.' },
   'ahead': { colour: 'orange', why: () => "The server's clock was ahead. Pause and resume the schedule to restart it." },
   'retrying': { colour: 'orange', why: ({ tick_error }) => `The last tick has failed, and is tried again: ${tick_error}` },
+  'missed': { colour: 'orange', why: () => "It has not pushed its latest tick. The server's log says why, unless it was paused or had other times then." },
+  'skipped': { colour: 'gray', why: () => 'It has skipped its latest tick, as it does while the one before is unfinished.' },
   'ended': { colour: 'gray', why: () => 'The last tick may have been cancelled, because messages have left its queue without an ack.' },
   'paused': { colour: 'gray' },
   'active': { colour: 'gray' },
   'waiting': { colour: 'gray' },
   'running': { colour: 'blue' },
   'healthy': { colour: 'teal' },
+  'done': { colour: 'teal' },
+  'not known': { colour: 'gray', why: () => 'This role may not see the message, or the tick is older than its queue.' },
 };
 
-const verdictOf = ({ verdict, tick_in_doubt }: CheckedSchedule): keyof typeof VERDICTS => (verdict === 'healthy' && tick_in_doubt ? 'ended' : verdict);
+const HIDDEN = {
+  standby: 'They are hidden, because a standby cannot read qlog_ticks. The console of the primary shows them.',
+  denied: 'They are hidden, because this role may not read qlog_ticks.',
+};
 
 const ACTIONS = {
   'run-schedule': { title: 'Run now', effect: 'pushes its message now, and keeps its next time', done: 'The message was pushed.' },
@@ -38,7 +46,7 @@ const ACTIONS = {
 
 /** The first cell of a row: its state, its queue and name, what it does, and what is wrong. A queue's own page leaves out the queue. */
 function Summary({ of, badge, named, name, what, why }: {
-  of: Handler | Schedule; badge: ReactElement; named: boolean; name: string; what: string; why?: string | null;
+  of: Pick<Handler, 'queue' | 'owner'>; badge: ReactElement; named: boolean; name: string; what: string; why?: string | null;
 }): ReactElement {
   return (
     <>
@@ -53,7 +61,14 @@ function Summary({ of, badge, named, name, what, why }: {
   );
 }
 
+function TickSummary({ of, owner, what, named }: { of: Checked<Tick>; owner: string | null; what: string; named: boolean }): ReactElement {
+  const verdict = ['healthy', 'done'].includes(of.verdict) && of.tick_in_doubt ? 'ended' : of.verdict;
+  const { colour, why } = VERDICTS[verdict];
+  return <Summary of={{ queue: of.queue, owner }} badge={<Badge color={colour}>{verdict}</Badge>} named={named} name={of.name} what={what} why={why?.(of)} />;
+}
+
 function HandlerBadge({ of: { state, held, is_failing, done } }: { of: JudgedHandler }): ReactElement {
+  if (held === 'this server is a standby') return <Badge color="gray">{state}</Badge>;
   if (is_failing && held === null) return <Badge color={done === 0 ? 'red' : 'orange'}>failing</Badge>;
   return <Badge color={HANDLER_COLOURS[state] ?? 'gray'}>{state}</Badge>;
 }
@@ -65,6 +80,7 @@ function troubleOf({ held, is_failing, done, failures, last_error }: JudgedHandl
 }
 
 function Handlers({ rows, named }: { rows: JudgedHandler[]; named: boolean }): ReactElement {
+  if (rows.length === 0) return <Pages name="handlers" />;
   return (
     <Panel title="Handlers" note={`${partOf(rows.length, rows[0]?.total ?? 0, 'handler')}. The counts begin with the server's start.`}>
       <Grid rows={rows} keyOf={(row) => JSON.stringify([row.queue, row.consumer_group])} columns={[
@@ -75,6 +91,7 @@ function Handlers({ rows, named }: { rows: JudgedHandler[]; named: boolean }): R
         { title: 'Done', is: ['number'], cell: (row) => <Count n={row.done} /> },
         { title: 'Failed', is: ['number'], cell: (row) => <Count n={row.failed} alarming /> },
       ]} />
+      <Pages name="handlers" total={rows[0]?.total} />
     </Panel>
   );
 }
@@ -90,7 +107,7 @@ function ScheduleButton({ kind, of: { queue, name } }: { kind: keyof typeof ACTI
   return <Button size="compact-xs" variant="default" onClick={() => open(dialog)}>{title}</Button>;
 }
 
-function LastTick({ of: { queue, name, last_at, last_message_id: id, tick_state, tick_in_doubt } }: { of: CheckedSchedule }): ReactElement {
+function LastTick({ of: { queue, name, last_at, last_message_id: id, tick_state, tick_in_doubt } }: { of: Checked<Tick> }): ReactElement {
   if (id === null || tick_state === null) return <Time at={last_at} none="none yet" />;
   return (
     <>
@@ -100,13 +117,13 @@ function LastTick({ of: { queue, name, last_at, last_message_id: id, tick_state,
   );
 }
 
-function Schedules({ rows, named }: { rows: CheckedSchedule[]; named: boolean }): ReactElement {
+function Schedules({ rows, named }: { rows: Checked<JudgedSchedule>[]; named: boolean }): ReactElement {
+  if (rows.length === 0) return <Pages name="schedules" />;
   return (
     <Panel title="Schedules" note={`${partOf(rows.length, rows[0]?.total ?? 0, 'schedule')}, first those that need attention, and then those that are due next`}>
       <Grid rows={rows} keyOf={(row) => JSON.stringify([row.queue, row.name])} columns={[
         { title: 'Schedule', is: ['filling'], cell: (row) => (
-          <Summary of={row} badge={<Badge color={VERDICTS[verdictOf(row)].colour}>{verdictOf(row)}</Badge>} named={named}
-            name={row.name} what={[row.schedule, row.time_zone].filter(Boolean).join(' in ')} why={VERDICTS[verdictOf(row)].why?.(row)} />
+          <TickSummary of={row} owner={row.owner} what={[row.schedule, row.time_zone].filter(Boolean).join(' in ')} named={named} />
         ) },
         { title: 'Last tick', is: ['number'], cell: (row) => <LastTick of={row} /> },
         { title: 'Next', is: ['number', 'wide'], cell: (row) => <Time at={row.next_at} /> },
@@ -118,18 +135,41 @@ function Schedules({ rows, named }: { rows: CheckedSchedule[]; named: boolean })
           </Flex>
         ) },
       ]} />
+      <Pages name="schedules" total={rows[0]?.total} />
     </Panel>
   );
+}
+
+/** The list of all queues is there even if it is empty, because a crash empties it. */
+function RunnerSchedules({ schedules: { rows, hidden }, named }: { schedules: OfRunners; named: boolean }): ReactElement {
+  const pages = <Pages name="runners" total={rows[0]?.total} />;
+  if (rows.length === 0 && !named) return pages;
+  const note = 'Each is listed from its first tick on, also after the application has dropped it. After a crash or a failover, it is missing until its next tick.';
+  return (
+    <Panel title="Schedules of runners" note={note}>
+      {rows.length === 0 ? <Empty>{hidden ? HIDDEN[hidden] : 'This role sees no tick of a runner.'}</Empty> : (
+        <Grid rows={rows} keyOf={(row) => JSON.stringify([row.queue, row.name, row.role])} columns={[
+          { title: 'Schedule', is: ['filling'], cell: (row) => <TickSummary of={row} owner={row.role} what="pushed" named={named} /> },
+          { title: 'Last tick', is: ['number'], cell: (row) => <LastTick of={row} /> },
+        ]} />
+      )}
+      {pages}
+    </Panel>
+  );
+}
+
+function useTasks(filter: { queue?: string; search?: string }): Read<Reads['tasks']> {
+  return useRead('tasks', { ...filter, skip_handlers: useSkip('handlers'), skip_schedules: useSkip('schedules'), skip_runners: useSkip('runners') });
 }
 
 /** A queue without handlers and schedules shows nothing of this. */
 export function WorkOfQueue({ queue }: { queue: string }): ReactNode {
   return (
-    <Loaded read={useRead('tasks', { queue })} height={0}>{(work) => (
+    <Loaded read={useTasks({ queue })} height={0}>{(work) => (
       <>
-        {work.handlers.length > 0 && <Handlers rows={work.handlers} named={false} />}
-        {work.schedules.length > 0 && <Schedules rows={work.schedules} named={false} />}
-        {work.runner_schedules.rows.length > 0 && <RunnerSchedules schedules={work.runner_schedules} named={false} />}
+        <Handlers rows={work.handlers} named={false} />
+        <Schedules rows={work.schedules} named={false} />
+        <RunnerSchedules schedules={work.runner_schedules} named={false} />
       </>
     )}</Loaded>
   );
@@ -137,7 +177,7 @@ export function WorkOfQueue({ queue }: { queue: string }): ReactNode {
 
 /** The findings that no row shows. */
 function TimetableFindings(): ReactNode {
-  const { data: health } = useRead('health');
+  const { data: health } = useHealth();
   const kinds = health?.kinds.filter(({ first }) => ['schedule_ahead', 'schedule_invalid'].includes(first[0]?.finding ?? '')) ?? [];
   return health && kinds.length > 0 && <Findings health={{ ...health, kinds }} named />;
 }
@@ -151,10 +191,10 @@ export function Work(): ReactElement {
       <TimetableFindings />
       <TextInput type="search" size="xs" label="Search handlers and schedules" w={240} data-search value={search ?? ''}
         onChange={(event) => change({ search: event.target.value }, true)} />
-      <Loaded read={useRead('tasks', { search })} height={300}>{(work) => (
+      <Loaded read={useTasks({ search })} height={300}>{(work) => (
         <>
-          {work.handlers.length > 0 && <Handlers rows={work.handlers} named />}
-          {work.schedules.length > 0 && <Schedules rows={work.schedules} named />}
+          <Handlers rows={work.handlers} named />
+          <Schedules rows={work.schedules} named />
           {work.handlers.length + work.schedules.length + work.runner_schedules.rows.length === 0 && (
             <Empty>{search ? 'No handler or schedule matches.' : 'This role sees no handler or schedule. handler_set() and schedule_set() make them.'}</Empty>
           )}

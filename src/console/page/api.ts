@@ -97,6 +97,9 @@ export function useRead<Name extends keyof Reads>(name: Name, params: Params = {
   return useRepeated([name, params], (get) => get(name, params), leastMs);
 }
 
+/** A standby has the primary's messages and leases, but not its sessions, traces and history. */
+export const useIsStandby = (): boolean => useRead('status', {}, 10_000).data?.read_only === 'standby';
+
 /**
  * For a read that goes through many messages. It runs again only if the user refreshes or acts, or if it has not reached
  * the database. The header shows its age.

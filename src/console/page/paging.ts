@@ -7,7 +7,7 @@ import { useRepeated } from './api';
 import type { Read } from './api';
 
 /** `before` and `after` lead to the neighbouring pages, if there may be any. */
-export interface Page { rows: MessageRow[]; before?: string; after?: string; stoppedAfter?: number }
+export interface Page { rows: MessageRow[]; before?: string; after?: string; stoppedAfter?: number; byGroup?: boolean }
 
 interface Search { rows: MessageRow[]; searched: number }
 
@@ -31,10 +31,12 @@ export function usePage(filter: Filter, after?: string, before?: string, all?: s
     const rows: MessageRow[] = [];
     let [from, searched] = [start, 0];
     let unfinished: boolean;
+    let byGroup: boolean | undefined;
     do {
       const slice = await get('messages', { ...filter, from, backwards, all });
       rows.push(...slice.rows);
       searched += slice.searched;
+      byGroup = slice.by_group;
       from = slice.resume ?? undefined;
       unfinished = from !== undefined && rows.length <= PAGE_ROWS;
       if (unfinished) setSearch({ name, rows: shown(rows), searched });
@@ -44,7 +46,7 @@ export function usePage(filter: Filter, after?: string, before?: string, all?: s
 
     const ahead = rows.length > PAGE_ROWS ? rows[PAGE_ROWS - 1]?.place : from;
     const behind = start && (rows[0]?.place ?? start);
-    return { rows: shown(rows), before: rearwards ? ahead : behind, after: rearwards ? behind : ahead, stoppedAfter: unfinished ? searched : undefined };
+    return { rows: shown(rows), before: rearwards ? ahead : behind, after: rearwards ? behind : ahead, stoppedAfter: unfinished ? searched : undefined, byGroup };
   });
 
   const current = search?.name === name ? search : undefined;

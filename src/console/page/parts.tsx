@@ -3,7 +3,7 @@ import { Alert, Badge, Button, Group, Paper, Skeleton, Stack, Text, Title } from
 import { createContext, use, useId, useRef } from 'react';
 import type { ReactElement, ReactNode } from 'react';
 import { Link } from 'wouter';
-import type { Problem } from '../common/answers';
+import type { HitState, Problem } from '../common/answers';
 import type { State } from '../common/requests';
 import { useRead } from './api';
 import type { Failure, Read } from './api';
@@ -16,11 +16,15 @@ export const STATES: Record<State, { title: string; colour: string; meaning: str
   retrying: { title: 'Retrying', colour: 'orange', meaning: 'These have failed, and wait for their next attempt.' },
   delayed: { title: 'Delayed', colour: 'cyan', meaning: 'These were pushed or rescheduled for later.' },
   paused: { title: 'Paused', colour: 'yellow', meaning: 'Each of these holds the pause of its key. To resume the key, run it now.' },
-  dead: { title: 'Dead', colour: 'red', meaning: 'These have failed for good, and stay until you act. The newest come first.' },
+  dead: { title: 'Dead', colour: 'red', meaning: 'These have failed for good, and stay until you act.' },
 };
 
 export function StateBadge({ state }: { state: State }): ReactElement {
   return <Badge color={STATES[state].colour}>{state}</Badge>;
+}
+
+export function HitBadge({ state }: { state: HitState }): ReactElement {
+  return state === 'done' || state === 'finished' ? <Badge color={state === 'done' ? 'teal' : 'gray'}>{state}</Badge> : <StateBadge state={state} />;
 }
 
 export function Panel({ title, note, tools, children }: { title: string; note?: ReactNode; tools?: ReactNode; children: ReactNode }): ReactElement {

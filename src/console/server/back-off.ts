@@ -21,7 +21,7 @@ export async function backOff(tx: Transaction, queue: string, isRefused: boolean
   if (pauses.length === 0 && !isRefused) return { pauses, errors: [] };
 
   const errors = await tx.rows<WaitingError>(sql`
-    SELECT consumer_group, min(line) AS error, count(*) AS jobs, min(visible_at) AS next_at
+    SELECT consumer_group, min(line) AS error, count(*) AS jobs, min(visible_at) AS next_at, max(visible_at) > now() AS waits
     FROM (
       SELECT consumer_group, left(split_part(last_error, chr(10), 1), 300) AS line, visible_at FROM ${qlog}.qlog_messages
       WHERE queue = ${queue} AND state = 'retrying'

@@ -25,7 +25,7 @@ function sessions(tx: Transaction, found: Sql): Promise<Blocker[]> {
  */
 function ofWorker(tx: Transaction, queue: string, id: string): Promise<Blocker[]> {
   return sessions(tx, sql`
-    WITH RECURSIVE ${leasesOfMessage(tx, queue, id)},
+    WITH RECURSIVE ${leasesOfMessage(tx, queue, id)}, leases AS (SELECT * FROM ${tx.qlog}.qlog_leases),
     waiters AS (
       SELECT a.pid, a.query, (SELECT count(*) FROM own) = 1 AND (a.pid = own.holder_pid OR a.application_name ~ ${RUNNER.source})
         AND (SELECT sum(messages) FROM leases WHERE holder_pid = own.holder_pid

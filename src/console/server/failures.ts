@@ -5,7 +5,7 @@ import type { Action, OfFailedJobs, Order } from '../common/requests';
 import { changedMeanwhile, KEPT_MS, withProgress } from './counted';
 import type { Transaction } from './database';
 import { masked } from './messages';
-import { joined, Sql, sql } from './sql';
+import { joined, paged, Sql, sql } from './sql';
 
 type Retry = Extract<Action, { kind: 'retry-failures' }>;
 
@@ -35,24 +35,25 @@ function lettersSince({ qlog }: Transaction, since: string | undefined): Sql {
   return sql`${qlog}.qlog_dead_letters WHERE ${since === undefined ? sql`true` : sql`died_at >= ${since}`}`;
 }
 
-/** The errors that the role may not read form one group, whose error is null. It comes first, so no limit hides it. */
-export async function failures(tx: Transaction, since?: string): Promise<Failures> {
+/** The errors that the role may not read form one group, whose error is null. It comes first, so no limit hides it. `text` is a part of the error. */
+export async function failures(tx: Transaction, since?: string, text?: string, skip?: string): Promise<Failures> {
   await tx.widenMemory();
   const rows = await tx.rows<FailureGroup & { all_letters: number; all_errors: number }>(sql`
     SELECT error, sum(letters) AS letters, count(*) AS queues, min(first_at) AS first_at, max(last_at) AS last_at,
       array_agg(queue ORDER BY rank) FILTER (WHERE rank <= ${NAMED_QUEUES}) AS most_in,
-      sum(sum(letters)) OVER () AS all_letters, count(error) OVER () AS all_errors
+      sum(sum(letters)) OVER () AS all_letters, count(*) OVER () AS all_errors
     FROM (
       SELECT *, row_number() OVER (PARTITION BY error ORDER BY letters DESC, queue) AS rank FROM (
         SELECT ${errorOf(sql`reason`)} COLLATE "C" AS error, queue COLLATE "C", count(*) AS letters,
           min(died_at) AS first_at, max(died_at) AS last_at
-        FROM ${lettersSince(tx, since)} GROUP BY 1, 2) AS of_queue) AS ranked
-    GROUP BY error ORDER BY error IS NOT NULL, letters DESC, error LIMIT ${PAGE_ROWS}`);
+        FROM ${lettersSince(tx, since)} ${text === undefined ? sql`` : sql`AND strpos(lower(split_part(reason, chr(10), 1)), lower(${text})) > 0`}
+        GROUP BY 1, 2) AS of_queue) AS ranked
+    GROUP BY error ORDER BY error IS NOT NULL, letters DESC, error ${paged(PAGE_ROWS, skip)}`);
   return {
     groups: rows.map(({ error, letters, queues, first_at, last_at, most_in }) => (
       { error, letters, queues, first_at, last_at, most_in })),
     letters: rows[0]?.all_letters ?? 0,
-    errors: rows[0]?.all_errors ?? 0,
+    total: rows[0]?.all_errors ?? 0,
   };
 }
 
@@ -71,7 +72,7 @@ function countByQueue(tx: Transaction, since: string | undefined, error: string,
 }
 
 /** The queues that have one error, and its newest letters in all of them or in one. */
-export async function failedJobs(tx: Transaction, { since, error, queue }: OfFailedJobs): Promise<FailedJobs> {
+export async function failedJobs(tx: Transaction, { since, error, queue, skip }: OfFailedJobs): Promise<FailedJobs> {
   await tx.widenMemory();
   return {
     queues: await tx.rows<QueueOfFailure>(countByQueue(tx, since, error)),
@@ -80,7 +81,7 @@ export async function failedJobs(tx: Transaction, { since, error, queue }: OfFai
         left(payload::text, 300) AS excerpt
       FROM ${lettersSince(tx, since)} AND ${hasError(sql`reason`, error)}
         ${queue === undefined ? sql`` : sql`AND queue = ${queue}`}
-      ORDER BY died_at DESC NULLS LAST LIMIT ${PAGE_ROWS}`),
+      ORDER BY died_at DESC NULLS LAST, queue, consumer_group, message_id ${paged(PAGE_ROWS, skip)}`),
   };
 }
 

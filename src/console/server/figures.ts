@@ -1,12 +1,13 @@
 // Reads the views about queues and about the server.
+import { PAGE_ROWS, SHORT_PAGE_ROWS, SUMMARY_ROWS } from '../common/answers';
 import type { Duties, Finding, Group, Health, Keys, Lease, Queue, QueueSummary, Rates, Reads, Resources } from '../common/answers';
 import type { Transaction } from './database';
+import { looksIn } from './messages';
 import { Trouble } from './problem';
-import { sql } from './sql';
+import { paged, sql } from './sql';
 import { namedLeases } from './work';
 import type { Sql } from './sql';
 
-const LISTED = 10;
 const RATE_WINDOW_MS = 15_000;
 const RATE_MEMORY_MS = 120_000;
 
@@ -45,10 +46,10 @@ export async function queues(tx: Transaction, meter: Meter): Promise<QueueSummar
 
 export async function queue(tx: Transaction, meter: Meter, name: string): Promise<Queue> {
   const { qlog } = tx;
-  const [row] = await tx.rows<Omit<Queue, 'rates' | 'groups' | 'may'> & Rates & Record<'reads_all' | 'push' | 'pop' | 'manage', boolean>>(sql`
+  const [row] = await tx.rows<Omit<Queue, 'rates' | 'groups' | 'may'> & Rates & Record<'look' | 'reads_all' | 'push' | 'pop' | 'manage', boolean>>(sql`
     SELECT queue, depth, ready, blocked, leased, delayed, dead, live_bytes, oldest_ready_age AS oldest, pushed, acked, nacked + expired AS failed,
       paused, partitions, owner::text, options, pg_has_role('pg_read_all_data', 'USAGE') AS reads_all, ${qlog}.has_queue_privilege(queue, 'push') AS push,
-      ${qlog}.has_queue_privilege(queue, 'pop') AS pop, ${qlog}.has_queue_privilege(queue, 'manage') AS manage
+      ${qlog}.has_queue_privilege(queue, 'pop') AS pop, ${qlog}.has_queue_privilege(queue, 'manage') AS manage, ${looksIn(tx)} AS look
     FROM ${qlog}.qlog_stat_queues JOIN ${qlog}.qlog_queues USING (queue) WHERE queue = ${name}`);
   if (!row) {
     throw new Trouble({
@@ -59,7 +60,7 @@ export async function queue(tx: Transaction, meter: Meter, name: string): Promis
     SELECT consumer_group, lag, ready, blocked, leased, waiters, failures, oldest_unacked_age, last_pop, last_poll
     FROM ${qlog}.qlog_stat_consumer_groups WHERE queue = ${name} ORDER BY consumer_group`);
 
-  const { pushed, acked, failed, reads_all, push, pop, manage, ...figures } = row;
+  const { pushed, acked, failed, look, reads_all, push, pop, manage, ...figures } = row;
   const ages = groups.flatMap((group) => group.oldest_unacked_age ?? []);
   const writable = tx.status.read_only === null;
   return {
@@ -67,7 +68,7 @@ export async function queue(tx: Transaction, meter: Meter, name: string): Promis
     groups,
     oldest: ages.length > 0 ? Math.max(...ages) : row.oldest,
     rates: meter.rates(name, { pushed, acked, failed }),
-    may: { read: pop || reads_all, push: push && writable, pop: pop && writable, manage: manage && writable },
+    may: { look, read: pop || reads_all, push: push && writable, pop: pop && writable, manage: manage && writable },
   };
 }
 
@@ -82,22 +83,24 @@ function heldFlows({ jobs, seesHeldFlows }: Transaction): Sql {
     FROM ${jobs}.job_held_flows WHERE NOT EXISTS (SELECT FROM found WHERE finding = 'server_down')`;
 }
 
-export async function health(tx: Transaction, name?: string): Promise<Health> {
+/** Of the finding `whole`, all rows are listed. */
+export async function health(tx: Transaction, name?: string, whole?: string): Promise<Health> {
   const { qlog } = tx;
+  const ofQueue = name === undefined ? sql`true` : sql`queue = ${name}`;
 
   // qlog_health waits five minutes before it misses a consumer. A worker that is alive asks every few seconds.
-  // A group that backs off, or whose handler is held, has its own finding, and needs no other worker.
+  // A group whose handler is held has its own finding, and needs no other worker. One that backs off has no ready messages.
   // Within a severity, the most dead letters or the longest backlog come first.
   const findings = await tx.rows<Finding>(sql`
-    WITH found AS (SELECT severity, finding, queue, consumer_group, detail, hint FROM ${qlog}.qlog_health WHERE finding <> 'copied_flows_held'),
-    groups AS (SELECT * FROM ${qlog}.qlog_stat_consumer_groups WHERE NOT EXISTS (SELECT FROM found WHERE finding = 'server_down'))
+    WITH found AS (SELECT severity, finding, queue, consumer_group, detail, hint FROM ${qlog}.qlog_health WHERE ${ofQueue} AND finding <> 'copied_flows_held'),
+    groups AS (SELECT * FROM ${qlog}.qlog_stat_consumer_groups WHERE ${ofQueue} AND NOT EXISTS (SELECT FROM found WHERE finding = 'server_down'))
     SELECT f.* FROM (TABLE found UNION ALL
       SELECT 'warning', 'no_worker', queue, consumer_group, format('No worker asks for its messages, of which %s ready.', ready || CASE ready WHEN 1 THEN ' is' ELSE ' are' END),
         'Start a worker, or check the names of its queue and group.'
       FROM groups WHERE ready > 0 AND waiters + leased = 0 AND watched_since IS NOT NULL AND coalesce(last_poll < now() - interval '30 s', true)
         AND (queue, consumer_group) NOT IN (SELECT queue, consumer_group FROM found
-          WHERE finding IN ('no_consumer', 'handler_held', 'back_off', 'long_back_off')) ${heldFlows(tx)}) AS f
-    LEFT JOIN groups USING (queue, consumer_group) ${name === undefined ? sql`` : sql`WHERE queue = ${name}`}
+          WHERE finding IN ('no_consumer', 'handler_held')) ${heldFlows(tx)}) AS f
+    LEFT JOIN groups USING (queue, consumer_group) WHERE ${ofQueue}
     ORDER BY array_position('{critical,warning}'::text[], severity), queue IS NOT NULL,
       CASE WHEN starts_with(finding, 'dead_letters') THEN substring(detail FROM '^[0-9]+')::bigint END DESC NULLS LAST, lag DESC NULLS LAST, queue`);
   const kinds = new Map<string, Health['kinds'][number]>();
@@ -108,28 +111,28 @@ export async function health(tx: Transaction, name?: string): Promise<Health> {
     const key = `${severity} ${finding}`;
     const kind = kinds.get(key) ?? { first: [], count: 0 };
     kinds.set(key, kind);
-    if (kind.count++ < LISTED) kind.first.push(row);
+    if (kind.count++ < SHORT_PAGE_ROWS || finding === whole) kind.first.push(row);
     if (queue !== null && !worst.has(queue)) worst.set(queue, { queue, severity, finding });
   }
   return { kinds: [...kinds.values()], queues: [...worst.values()] };
 }
 
-export async function keys(tx: Transaction, name: string): Promise<Keys> {
+export async function keys(tx: Transaction, name: string, skipBusiest?: string, skipBlocked?: string): Promise<Keys> {
   return {
     busiest: await tx.rows(sql`
       SELECT partition, ready + blocked AS waiting, last_push, count(*) OVER () AS total FROM ${tx.qlog}.qlog_stat_partitions
-      WHERE queue = ${name} AND next_position > 0 ORDER BY waiting DESC, last_push DESC NULLS LAST LIMIT ${LISTED}`),
+      WHERE queue = ${name} AND next_position > 0 ORDER BY waiting DESC, last_push DESC NULLS LAST, partition ${paged(SHORT_PAGE_ROWS, skipBusiest)}`),
     blocked: await tx.rows(sql`
       SELECT partition, consumer_group, reason, messages, blocked_until, count(*) OVER () AS total FROM ${tx.qlog}.qlog_blocked_partitions
-      WHERE queue = ${name} ORDER BY messages DESC, partition LIMIT ${LISTED}`),
+      WHERE queue = ${name} ORDER BY messages DESC, partition, consumer_group ${paged(SHORT_PAGE_ROWS, skipBlocked)}`),
   };
 }
 
-export async function leases(tx: Transaction, name: string): Promise<Reads['leases']> {
+export async function leases(tx: Transaction, name: string, skip?: string): Promise<Reads['leases']> {
   const oldest = await tx.rows<Lease & { count: number }>(sql`
     SELECT lease_id::text, consumer_group, partition, messages, leased_at, leased_until, in_transaction, role::text, holder AS holder_application,
       host(holder_addr) AS holder_addr, holder_pid, renewals, count(*) OVER ()
-    FROM ${namedLeases(tx)} AS leases WHERE queue = ${name} ORDER BY leased_at LIMIT ${5 * LISTED}`);
+    FROM ${namedLeases(tx)} AS leases WHERE queue = ${name} ORDER BY leased_at, leases.lease_id ${paged(PAGE_ROWS, skip)}`);
   return { oldest, count: oldest[0]?.count ?? 0 };
 }
 
@@ -141,13 +144,13 @@ export async function duties(tx: Transaction): Promise<Duties> {
   };
 }
 
-export async function resources(tx: Transaction): Promise<Resources> {
+export async function resources(tx: Transaction, skip?: string): Promise<Resources> {
   const [follower] = await tx.rows<NonNullable<Resources['follower']>>(sql`SELECT state, error, lag, lag_bytes FROM ${tx.qlog}.qlog_stat_follower`);
   return {
     follower: follower ?? null,
     limits: await tx.rows(sql`
       SELECT resource, queue, used, capacity, ratio, count(*) OVER () AS total FROM ${tx.qlog}.qlog_limits
-      WHERE queue IS NULL OR ratio >= 0.1 ORDER BY queue IS NOT NULL, ratio DESC LIMIT ${2 * LISTED}`),
+      WHERE queue IS NULL OR ratio >= 0.1 ORDER BY queue IS NOT NULL, ratio DESC, queue, resource ${paged(SUMMARY_ROWS, skip)}`),
     log: await tx.row(sql`SELECT disk_free, disk_reserve, pushes_refused, bytes FROM ${tx.qlog}.qlog_stat_log`),
     standbys: await tx.rows(sql`
       SELECT application_name, slot_name, state, sync_state, flush_lag_bytes, replay_lag, held_bytes FROM ${tx.qlog}.qlog_stat_replication ORDER BY 1, 2`),

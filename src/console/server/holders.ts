@@ -8,17 +8,16 @@ import { namedLeases } from './work';
 const LISTED = 5;
 
 /**
- * Items of a WITH clause: `leases` has all leases, and `own` those that may hold the message.
+ * Items of a WITH clause, of which `own` has the leases that may hold the message.
  * A message does not name its lease, but has the same group and key, and the same end but for the microseconds between two readings of the clock.
  * A pop that has not committed has no end, so several of those in one key cannot be told apart.
  */
 export function leasesOfMessage(tx: Transaction, queue: string, id: string): Sql {
   return sql`
-    leases AS MATERIALIZED ${namedLeases(tx)},
     candidates AS (
       SELECT l.*, coalesce(abs(extract(epoch FROM l.leased_until - m.visible_at)), 0) AS apart
       FROM (SELECT * FROM ${tx.qlog}.qlog_messages WHERE queue = ${queue} AND message_id = ${id} AND state = 'leased' OFFSET 0) AS m
-      JOIN leases AS l USING (queue, consumer_group, partition) WHERE (l.leased_until IS NULL) = (m.visible_at IS NULL)),
+      JOIN ${namedLeases(tx)} AS l USING (queue, consumer_group, partition) WHERE l.queue = ${queue} AND (l.leased_until IS NULL) = (m.visible_at IS NULL)),
     own AS (SELECT * FROM candidates AS c WHERE apart < 0.001 + (SELECT min(apart) FROM candidates WHERE consumer_group = c.consumer_group))`;
 }
 

@@ -1,10 +1,11 @@
-// Searches the payloads of the messages that queues keep after they are finished.
+// Searches payloads: first those of the messages that queues keep in their partitions, and then those of all other unfinished ones.
 // Payloads have no index, so each request reads a bounded part, and says where the next one begins.
 import { PAGE_ROWS } from '../common/answers';
 import type { KeptHit, KeptPlace, KeptSearch } from '../common/answers';
 import type { OfKept } from '../common/requests';
 import type { Transaction } from './database';
-import { containing } from './messages';
+import { containing, readsIn } from './messages';
+import { doneInAllGroups } from './outcomes';
 import { Trouble } from './problem';
 import { Sql, sql } from './sql';
 
@@ -23,24 +24,32 @@ interface Partition { queue: string; partition: string; first: number; upto: num
 /** The positions from `first` to just before `upto`. */
 type Slice = Omit<Partition, 'bytes'>;
 
-type Found = Omit<KeptHit, 'state'> & { position: number; slice: number };
+type Match = Omit<KeptHit, 'state'>;
+type Found = Match & { position: number; slice: number };
 
-/** Returns the queues that can be searched, and the numbers of those that cannot. */
-async function queuesToSearch(tx: Transaction, queue?: string): Promise<[string[], KeptSearch['queues']]> {
-  const rows = await tx.rows<{ queue: string; kind: keyof KeptSearch['queues'] }>(sql`
-    SELECT queue, CASE
-      WHEN NOT (${tx.qlog}.has_queue_privilege(queue, 'pop') OR pg_has_role('pg_read_all_data', 'USAGE')) THEN 'unreadable'
-      WHEN coalesce(options->>'consumed_retention', '0')::interval = '0' THEN 'keep_nothing'
+/** A queue `has_others` if it has unfinished messages that the search of its partitions may not meet. */
+interface Place { queue: string; kind: keyof KeptSearch['queues']; has_others: boolean }
+
+/** The condition that a row of qlog_queues keeps finished messages. */
+export const KEEPS = sql`coalesce(options->>'consumed_retention', '0')::interval <> '0'`;
+
+const EXCERPT = sql`coalesce(left(payload::text, 300), '\\x' || encode(substr(payload_bytes, 1, 100), 'hex')) AS excerpt`;
+
+/** The order is the one in which a search goes on. */
+async function queuesToSearch(tx: Transaction, queue?: string): Promise<Place[]> {
+  const rows = await tx.rows<Place>(sql`
+    SELECT queue, dead + delayed > 0 OR NOT ${KEEPS} AND depth > 0 AS has_others, CASE
+      WHEN NOT ${readsIn(tx)} THEN 'unreadable'
       WHEN damage IS NOT NULL THEN 'damaged'
+      WHEN NOT ${KEEPS} THEN 'keep_nothing'
       ELSE 'searched' END AS kind
-    FROM ${tx.qlog}.qlog_queues ${queue === undefined ? sql`` : sql`WHERE queue = ${queue}`}`);
+    FROM ${tx.qlog}.qlog_queues LEFT JOIN ${tx.qlog}.qlog_stat_queues USING (queue)
+    ${queue === undefined ? sql`` : sql`WHERE queue = ${queue}`} ORDER BY convert_to(queue, 'UTF8')`);
   if (queue !== undefined && rows.length === 0) {
     const detail = `The queue "${queue}" does not exist, or the role "${tx.status.role}" has no privilege on it.`;
     throw new Trouble({ kind: 'missing', title: 'There is no such queue', detail });
   }
-  const counts = { searched: 0, keep_nothing: 0, unreadable: 0, damaged: 0 };
-  for (const { kind } of rows) counts[kind]++;
-  return [rows.filter(({ kind }) => kind === 'searched').map((row) => row.queue), counts];
+  return rows;
 }
 
 /** Where a search goes on, the partitions before that place and the positions above it have been searched. */
@@ -72,48 +81,36 @@ function slicesOf(partitions: Partition[]): Slice[] {
   return slices;
 }
 
-/** JSON libraries differ in the spaces that they write, and a job's page indents its payload. So spaces do not count. */
-function hasText(text: string): Sql {
-  const dense = text.replace(/[ \n]/g, '');
-  if (dense === '') return containing(text);
-  return sql`(strpos(lower(replace(replace(payload::text, ' ', ''), chr(10), '')), lower(${dense})) > 0
-    OR ${containing(text)})`;
-}
-
 /** queue_peek passes over the positions of deleted messages, and so may run into the next slice. */
 function matchesIn(tx: Transaction, slices: Slice[], text: string): Promise<Found[]> {
   const column = (name: keyof Slice): string[] => slices.map((slice) => String(slice[name]));
   return tx.rows<Found>(sql`
-    SELECT s.queue, s.partition, s.slice, m."position", message_id, pushed_at,
-      coalesce(left(payload::text, 300), '\\x' || encode(substr(payload_bytes, 1, 100), 'hex')) AS excerpt
+    SELECT s.queue, s.partition, s.slice, m."position", message_id, pushed_at, ${EXCERPT}
     FROM unnest(${column('queue')}::text[], ${column('partition')}::text[], ${column('first')}::bigint[],
         ${column('upto')}::bigint[]) WITH ORDINALITY AS s (queue, partition, first, upto, slice),
       ${tx.qlog}.queue_peek(s.queue, s.partition, s.first, NULL::timestamptz, (s.upto - s.first)::int) AS m
-    WHERE m."position" < s.upto AND ${hasText(text)}
+    WHERE m."position" < s.upto AND ${containing(text)}
     ORDER BY s.slice, m."position" DESC LIMIT ${PAGE_ROWS}`);
 }
 
-/** Of the states in several groups, a dead letter counts most. Only an outcome proves that a job was done. */
-async function withStates(tx: Transaction, found: Found[]): Promise<KeptHit[]> {
+/** Of the states in several groups, a dead letter counts most. Only outcomes prove that a job was done. */
+async function withStates(tx: Transaction, found: Match[]): Promise<KeptHit[]> {
   if (found.length === 0) return [];
-  const { qlog, jobs } = tx;
-  type Known = Pick<KeptHit, 'queue' | 'message_id' | 'state'>;
-  const these = sql`queue = ANY (${found.map((hit) => hit.queue)}::text[])
-    AND message_id = ANY (${found.map((hit) => hit.message_id)}::uuid[])`;
-  const unfinished = await tx.rows<Known>(sql`
-    SELECT queue, message_id, state FROM ${qlog}.qlog_messages WHERE ${these} ORDER BY state <> 'dead'`);
-  const done = jobs && await tx.unlessDenied(() => tx.rows<Known>(sql`
-    SELECT queue, message_id, 'done' AS state FROM ${jobs}.job_outcomes WHERE ${these}`));
-  const known = [...unfinished, ...done ?? []];
+  const ids = found.map((hit) => hit.message_id);
+  const unfinished = await tx.rows<Pick<KeptHit, 'queue' | 'message_id' | 'state'>>(sql`
+    SELECT queue, message_id, state FROM ${tx.qlog}.qlog_messages
+    WHERE queue = ANY (${found.map((hit) => hit.queue)}::text[]) AND message_id = ANY (${ids}::uuid[]) ORDER BY state <> 'dead'`);
+  const known = [...unfinished, ...(await doneInAllGroups(tx, ids)).map((row) => ({ ...row, state: 'done' as const }))];
   return found.map(({ queue, partition, message_id, pushed_at, excerpt }) => {
     const state = known.find((row) => row.queue === queue && row.message_id === message_id)?.state ?? 'finished';
     return { queue, partition, message_id, pushed_at, excerpt, state };
   });
 }
 
-export async function searchKept(tx: Transaction, request: OfKept): Promise<KeptSearch> {
-  await tx.widenMemory();
-  const [names, queues] = await queuesToSearch(tx, request.queue);
+/** A part of the search, with the rows that it has read. */
+interface Part { found: Match[]; read: number; resume: KeptPlace | null }
+
+async function searchPartitions(tx: Transaction, names: string[], request: OfKept): Promise<Part & { left: number }> {
   const partitions = await tx.rows<Partition & { kept: number }>(sql`
     SELECT *, sum(upto - first) OVER () AS kept FROM (${partitionsLeft(tx, names, request)}) AS partitions
     ORDER BY queue, partition LIMIT ${MOST.partitions}`);
@@ -131,7 +128,50 @@ export async function searchKept(tx: Transaction, request: OfKept): Promise<Kept
   const resume: KeptPlace | null = end && left > 0
     ? { at_queue: end.queue, at_key: end.partition, at_position: String(end.first) }
     : null;
-  return { hits: await withStates(tx, found), searched, left, resume, queues };
+  return { found, read: searched, left, resume };
+}
+
+/** Delayed messages and dead letters lie outside the partitions, and a queue that keeps nothing has only unfinished messages. */
+async function searchOthers(tx: Transaction, places: Place[], { text, key, at_queue = '', at_place }: OfKept): Promise<Part> {
+  const start = Buffer.from(at_place === undefined ? '' : at_queue);
+  const part: Part = { found: [], read: 0, resume: null };
+  for (const { queue, kind } of places.filter((place) => start.compare(Buffer.from(place.queue)) <= 0)) {
+    const rest = sql`${tx.qlog}.qlog_messages WHERE queue = ${queue} ${kind === 'searched' ? sql`AND state IN ('delayed', 'dead')` : sql``}
+      ${key === undefined ? sql`` : sql`AND partition = ${key}`}
+      ${at_place !== undefined && queue === at_queue ? sql`AND place > decode(${at_place}, 'hex')` : sql``}`;
+
+    // The end is found first, so that no payloads are sorted.
+    const { rows, end } = await tx.row<{ rows: number; end: string | null }>(sql`
+      SELECT count(*) AS rows, max(encode(place, 'hex') COLLATE "C") AS "end" FROM (SELECT place FROM ${rest} ORDER BY place LIMIT ${MOST.messages - part.read}) AS part`);
+    if (end === null) continue;
+    const found = await tx.rows<Match & { at: string }>(sql`
+      SELECT * FROM (
+        SELECT encode(place, 'hex') COLLATE "C" AS at, queue, partition, message_id, pushed_at, ${EXCERPT}
+        FROM ${rest} AND place <= decode(${end}, 'hex') AND ${containing(text)} OFFSET 0) AS matches
+      ORDER BY at LIMIT ${PAGE_ROWS - part.found.length}`);
+    part.found.push(...found);
+
+    // A full page ends the search at its last match.
+    const last = part.found.length === PAGE_ROWS ? found.at(-1)?.at : undefined;
+    part.read += last === undefined ? rows : (await tx.row<{ count: number }>(sql`SELECT count(*) FROM ${rest} AND place <= decode(${last}, 'hex')`)).count;
+    if (last !== undefined || part.read >= MOST.messages) return { ...part, resume: { at_queue: queue, at_place: last ?? end } };
+  }
+  return part;
+}
+
+export async function searchKept(tx: Transaction, request: OfKept): Promise<KeptSearch> {
+  await tx.widenMemory();
+  const places = await queuesToSearch(tx, request.queue);
+  const queues = { searched: 0, keep_nothing: 0, unreadable: 0, damaged: 0 };
+  for (const { kind } of places) queues[kind]++;
+
+  const keeping = places.filter(({ kind }) => kind === 'searched' && request.at_place === undefined);
+  const kept = await searchPartitions(tx, keeping.map((place) => place.queue), request);
+  const others = await searchOthers(tx, places.filter(({ kind, has_others }) => !kept.resume && has_others && ['searched', 'keep_nothing'].includes(kind)), request);
+
+  // A dead letter may be kept in its partition too, and has a row for each group.
+  const hits = await withStates(tx, [...new Map([...kept.found, ...others.found].map((hit) => [hit.message_id + hit.queue, hit])).values()]);
+  return { hits, searched: kept.read, unfinished: others.read, left: kept.left, resume: kept.resume ?? others.resume, queues };
 }
 
 /** A new push of a kept message. It gets no dedup id, with which the push could be dropped as a duplicate. */

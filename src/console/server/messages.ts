@@ -1,17 +1,20 @@
 // Reads messages. The list and the actions share their conditions, so an action touches what the list shows.
-import { PAGE_ROWS, TRACE_EVENTS } from '../common/answers';
+import { PAGE_ROWS, SUMMARY_ROWS, TRACE_EVENTS } from '../common/answers';
 import type { Content, Counts, Message, MessageRow, Reasons, Rows, TraceEvent } from '../common/answers';
 import type { Filter, Picked, Slice, State, Target } from '../common/requests';
 import type { Transaction } from './database';
 import { addDeaths } from './deaths';
 import type { Letter } from './deaths';
 import { Trouble } from './problem';
-import { joined, Sql, sql } from './sql';
+import { joined, paged, Sql, sql } from './sql';
 
 /** Payloads and errors have no index. One request searches this many messages, and the page asks for more. */
 const SEARCHED = 20_000;
 const COUNTED_ROWS = 5000;
 const SAMPLED_LETTERS = 10_000;
+
+/** To merge the dead letters of several groups reads them all. More are merged only if the user asks. */
+const MERGED_LETTERS = 50_000;
 const SHOWN_BYTES = 100_000;
 
 /** Errors that differ only in a UUID or a long number count as one reason. Short numbers, such as a status of HTTP, tell reasons apart. */
@@ -30,20 +33,25 @@ function narrowing({ queue, state, group, key, id }: Filter): Sql[] {
   ].filter((condition) => condition !== false);
 }
 
-/** A pattern for the text as any JSON library may write it: each character plain, with a short escape, or as \uXXXX. */
+/** A pattern for the text as any JSON library may write it: each character plain, with a short escape, or as \uXXXX. Spaces are left out. */
 function escapedAnyhow(text: string): string {
   const coded = (character: string): string => character.split('').map((unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`).join('');
   return Array.from(text, (character) => {
+    if (character === ' ') return String.raw`(?:\\u0020)?`;
     const short = character === '/' ? '\\/' : JSON.stringify(character).slice(1, -1);
     const forms = new Set([character, short, ...[character, character.toLowerCase(), character.toUpperCase()].map(coded)]);
     return `(?:${[...forms].map((form) => form.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&')).join('|')})`;
   }).join('');
 }
 
-/** The condition that a message's payload has the text. */
+/** The condition that a message's payload has the text. Spaces do not count, because JSON libraries differ in them, and a job's page indents. */
 export function containing(text: string): Sql {
-  return sql`(strpos(lower(payload::text), lower(${text})) > 0 OR position(convert_to(${text}, 'UTF8') IN payload_bytes) > 0
-    OR strpos(payload::text, chr(92)) > 0 AND payload::text ~* ${escapedAnyhow(text)})`;
+  const bytes = sql`position(convert_to(${text}, 'UTF8') IN payload_bytes) > 0`;
+  const dense = text.replace(/[ \n]/g, '');
+  if (dense === '') return sql`(strpos(payload::text, ${text}) > 0 OR ${bytes})`;
+  const json = sql`replace(replace(payload::text, ' ', ''), chr(10), '')`;
+  return sql`(strpos(lower(${json}), lower(${dense})) > 0 OR ${bytes}
+    OR strpos(payload::text, chr(92)) > 0 AND ${json} ~* ${escapedAnyhow(text)})`;
 }
 
 /** The conditions for which each message must be read. */
@@ -73,7 +81,32 @@ export function matching({ filter, picked, except }: Selection): Sql {
   return all([...narrowing(filter), ...searching(filter), ...picked ? [picking(picked, filter.state === 'delayed')] : [], ...except ? [sql`NOT ${except}`] : []]);
 }
 
+/**
+ * The places of dead letters ascend only within one group. This gives the letters of several groups places that begin with the time
+ * of their death. A job that lies dead twice at one position gets the later time for both.
+ */
+function byDeath({ qlog }: Transaction, filter: Filter): Sql {
+  return sql`(
+    SELECT coalesce(timestamptz_send(died_at), '') || place AS place, queue, message_id, consumer_group, partition, "position", state, attempt, pushed_at,
+      visible_at, last_error, payload, payload_bytes
+    FROM ${qlog}.qlog_messages LEFT JOIN (
+      SELECT consumer_group, message_id, "position", max(died_at) AS died_at FROM ${qlog}.qlog_dead_letters WHERE queue = ${filter.queue} GROUP BY 1, 2, 3) AS deaths
+      USING (consumer_group, message_id, "position")) AS letters`;
+}
+
 export async function list(tx: Transaction, slice: Slice): Promise<Rows> {
+  const { qlog } = tx;
+  const byPlace = (): Promise<Rows> => listFrom(tx, sql`${qlog}.qlog_messages`, slice);
+  if (slice.state !== 'dead' || slice.group !== undefined) return byPlace();
+  const [size] = await tx.rows<{ dead: number; looks: boolean }>(sql`
+    SELECT dead, ${looksIn(tx)} AS looks FROM ${qlog}.qlog_stat_queues JOIN ${qlog}.qlog_queues USING (queue)
+    WHERE queue = ${slice.queue} AND (SELECT count(*) FROM ${qlog}.qlog_stat_consumer_groups WHERE queue = ${slice.queue}) > 1`);
+  if (!size) return byPlace();
+  const merges = size.looks && (size.dead <= MERGED_LETTERS || slice.all !== undefined);
+  return (merges ? await tx.unlessDenied(() => listFrom(tx, byDeath(tx, slice), slice)) : null) ?? { ...await byPlace(), by_group: true };
+}
+
+async function listFrom(tx: Transaction, source: Sql, slice: Slice): Promise<Rows> {
   const { from, backwards } = slice;
   const bounds = from === undefined ? [] : [sql`place ${backwards ? sql`<` : sql`>`} decode(${from}, 'hex')`];
   const search = searching(slice);
@@ -85,7 +118,7 @@ export async function list(tx: Transaction, slice: Slice): Promise<Rows> {
       left(last_error, 300) AS last_error, coalesce(left(payload::text, 300), '\\x' || encode(substr(payload_bytes, 1, 100), 'hex')) AS excerpt
     FROM (SELECT *, row_number() OVER () AS n, ${all(search)} AS matches FROM (
       SELECT place, message_id, consumer_group, partition, "position", state, attempt, pushed_at, visible_at, last_error, payload, payload_bytes
-      FROM ${tx.qlog}.qlog_messages WHERE ${all([...narrowing(slice), ...bounds])}
+      FROM ${source} WHERE ${all([...narrowing(slice), ...bounds])}
       ORDER BY place ${backwards ? sql`DESC` : sql``} LIMIT ${limit}) AS ordered) AS numbered
     WHERE matches OR n = ${limit} LIMIT ${PAGE_ROWS + 1}`);
 
@@ -103,21 +136,28 @@ export async function counts(tx: Transaction, queue: string, group?: string): Pr
     ${of('paused')} AS paused, ${of('dead')} AS dead`);
 }
 
-export async function reasons(tx: Transaction, queue: string, group: string | undefined, exact: boolean): Promise<Reasons> {
-  const rows = await tx.rows<{ reason: string | null; count: number; letters: number }>(sql`
-    SELECT ${REASON} AS reason, sum(count) AS count, sum(sum(count)) OVER () AS letters
+export async function reasons(tx: Transaction, queue: string, group: string | undefined, exact: boolean, skip?: string): Promise<Reasons> {
+  const rows = await tx.rows<{ reason: string | null; count: number; letters: number; total: number }>(sql`
+    SELECT ${REASON} AS reason, sum(count) AS count, sum(sum(count)) OVER () AS letters, count(*) OVER () AS total
     FROM (SELECT last_error, count(*) FROM (
       SELECT last_error FROM ${tx.qlog}.qlog_messages WHERE ${matching({ filter: { queue, group, state: 'dead' } })}
       ${exact ? sql`` : sql`ORDER BY place DESC LIMIT ${SAMPLED_LETTERS}`}) AS letters GROUP BY last_error) AS errors
-    GROUP BY 1 ORDER BY 2 DESC, 1 LIMIT 20`);
+    GROUP BY 1 ORDER BY 2 DESC, 1 ${paged(SUMMARY_ROWS, skip)}`);
   const letters = rows[0]?.letters ?? 0;
-  return { reasons: rows.flatMap(({ reason, count }) => (reason === null ? [] : { reason, count })), letters, sampled: !exact && letters === SAMPLED_LETTERS };
+  const listed = rows.flatMap(({ reason, count }) => (reason === null ? [] : { reason, count }));
+  return { reasons: listed, letters, total: rows[0]?.total ?? 0, sampled: !exact && letters === SAMPLED_LETTERS };
 }
+
+/** The condition that the role may read the payloads of the column `queue`. */
+export const readsIn = ({ qlog }: Transaction): Sql => sql`(${qlog}.has_queue_privilege(queue, 'pop') OR pg_has_role('pg_read_all_data', 'USAGE'))`;
+
+/** The condition that the role sees the ids of messages in a row of qlog_queues. */
+export const looksIn = (tx: Transaction): Sql =>
+  sql`(${readsIn(tx)} OR ${tx.qlog}.has_queue_privilege(queue, 'manage') OR pg_has_role('pg_monitor', 'USAGE') OR pg_has_role(owner, 'USAGE'))`;
 
 /** Whether the role may read the payloads of a queue, and the records of its jobs. */
 export async function mayRead(tx: Transaction, queue: string): Promise<boolean> {
-  const { may } = await tx.row<{ may: boolean }>(sql`
-    SELECT ${tx.qlog}.has_queue_privilege(${queue}::text, 'pop') OR pg_has_role('pg_read_all_data', 'USAGE') AS may`);
+  const { may } = await tx.row<{ may: boolean }>(sql`SELECT ${readsIn(tx)} AS may FROM (SELECT ${queue}::text AS queue) AS asked`);
   return may;
 }
 

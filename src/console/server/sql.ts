@@ -38,5 +38,7 @@ export function sql(texts: TemplateStringsArray, ...values: (Value | Sql)[]): Sq
 
 export const joined = (list: Sql[], separator: string): Sql => new Sql(list.flatMap((each, i) => (i > 0 ? [separator, ...each.parts] : each.parts)));
 
+export const paged = (rows: number, skip = '0'): Sql => sql`LIMIT ${rows} OFFSET ${skip}`;
+
 /** The usual schemas go without quotes, which keeps the shown SQL plain. */
 export const schemaName = (name: string): Sql => new Sql([['qlog', 'public'].includes(name) ? name : escapeIdentifier(name)]);

@@ -1,8 +1,9 @@
 // Tells the last ticks that were acknowledged from those that may have been cancelled.
 // qlog_last_ticks calls a tick done once no group has it, and the server does not store why a message has left.
 // But it counts the messages that leave a queue without an ack, and a tick may have an outcome.
-import type { CheckedSchedule, JudgedSchedule } from '../common/answers';
+import type { Checked, Tick } from '../common/answers';
 import type { Transaction } from './database';
+import { doneInAllGroups } from './outcomes';
 import { Sql, sql } from './sql';
 
 /** The messages that have left a queue without an ack, as counted `at` that time. */
@@ -24,30 +25,27 @@ export class Removals {
 }
 
 function readings({ qlog }: Transaction, queues: string[]): Sql {
-  // Replacements are left out, because they need a dedup id, which no tick has.
+  // Replacements are left out, because no push replaces a tick.
   // No counter has the dead letters that were deleted. One has gone if the last delivery has failed, and nothing of it is left.
+  const named = sql`queue = ANY (${queues}::text[])`;
   return sql`
     SELECT queue, created_at, dropped + removed_unread + by_purge + by_delete + by_cancel AS removed, clock_timestamp() AS at,
-      depth + dead = 0 AND queue IN (SELECT queue FROM ${qlog}.qlog_stat_consumer_groups WHERE failures > 0) AS lost_failure
+      depth + dead = 0 AND queue IN (SELECT queue FROM ${qlog}.qlog_stat_consumer_groups WHERE ${named} AND failures > 0) AS lost_failure
     FROM ${qlog}.qlog_stat_queues JOIN ${qlog}.qlog_queues USING (queue) JOIN ${qlog}.qlog_stat_removals USING (queue)
-    WHERE queue IN (SELECT json_array_elements_text(${JSON.stringify(queues)}::json))`;
+    WHERE ${named}`;
 }
 
-/** Those of the messages that have an outcome which the role may see. */
-async function withOutcome(tx: Transaction, ids: string[]): Promise<Set<string | null>> {
-  if (!tx.jobs || ids.length === 0) return new Set();
-  const rows = await tx.rows<{ message_id: string }>(sql`SELECT message_id FROM ${tx.jobs}.job_outcomes WHERE message_id = ANY (${ids}::uuid[])`);
-  return new Set(rows.map((row) => row.message_id));
-}
-
-/** The schedules must have been read first, so that the counters include whatever has removed one of their ticks. */
-export async function checkTicks(tx: Transaction, removals: Removals, schedules: JudgedSchedule[]): Promise<CheckedSchedule[]> {
+/** The schedules must have been read first, so that the counters include whatever has removed one of their ticks. A tick may be pushed `earlyMs` before its time. */
+export async function checkTicks<Row extends Tick>(
+  tx: Transaction, removals: Removals, schedules: Row[], earlyMs = 0,
+): Promise<Checked<Row>[]> {
   if (schedules.length === 0) return [];
   const rows = await tx.rows<Reading>(readings(tx, schedules.map((schedule) => schedule.queue)));
   const safeAfter = new Map(rows.map((row) => [row.queue, Math.max(removals.noneAfter(row), row.lost_failure ? Infinity : -Infinity)]));
 
   const suspects = schedules.filter(({ queue, tick_state, last_at }) =>
-    tick_state === 'done' && new Date(last_at ?? 0).getTime() <= (safeAfter.get(queue) ?? Infinity));
-  const proven = await withOutcome(tx, suspects.flatMap((schedule) => schedule.last_message_id ?? []));
-  return schedules.map((schedule) => ({ ...schedule, tick_in_doubt: suspects.includes(schedule) && !proven.has(schedule.last_message_id) }));
+    tick_state === 'done' && new Date(last_at ?? 0).getTime() - earlyMs <= (safeAfter.get(queue) ?? Infinity));
+  const proven = await doneInAllGroups(tx, suspects.flatMap((schedule) => schedule.last_message_id ?? []));
+  const doubted = suspects.filter(({ queue, last_message_id }) => !proven.some((row) => row.queue === queue && row.message_id === last_message_id));
+  return schedules.map((schedule) => ({ ...schedule, tick_in_doubt: doubted.includes(schedule) }));
 }

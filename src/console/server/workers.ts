@@ -45,13 +45,15 @@ export async function workers(tx: Transaction): Promise<Reads['workers']> {
   for (const sign of signs.filter((each) => consumers.has(keyOf(each)))) {
     const { name, address, role, at, query, queue, jobs } = sign;
     const worker = found.get(keyOf(sign))
-      ?? { name, role, host: RUNNER.exec(name)?.[1] ?? address, queues: [], jobs: 0, sessions: 0, active_at: null, calls: [] };
+      ?? { name, role, host: RUNNER.exec(name)?.[1] ?? address, queues: [], jobs: [], sessions: 0, active_at: null, calls: [] };
     found.set(keyOf(sign), worker);
     const calls = callsIn(query ?? '');
     worker.calls.push(...calls);
     worker.queues = [...new Set([...worker.queues, ...queue === null ? calls.flatMap(({ names }) => names ?? []) : [queue]])].sort();
-    worker.jobs += jobs;
+    const held = worker.jobs.find((each) => each.queue === queue);
     if (queue === null) worker.sessions++;
+    else if (held) held.count += jobs;
+    else worker.jobs.push({ queue, count: jobs });
     if (at && at.toISOString() > (worker.active_at ?? '')) worker.active_at = at.toISOString();
   }
 

@@ -154,7 +154,7 @@ run({
     await link(page, 'By payload').click();
     await page.getByLabel('Payload contains').fill('"note" :"<IMG');
     await button(page, 'Search').click();
-    await shows(panel(page, 'Search by payload'), /read all that is kept: 2 messages in 1 queue.* finished {"order.* leaves out 1 queue without consumed_retention/);
+    await shows(panel(page, 'Search by payload'), /read all that is kept: 2 messages in 1 queue.* finished {"order.* leaves out the finished jobs of 1 queue without consumed_retention/);
     await link(page, payload).click();
     await button(page, 'Run again').click();
     await shows(page.getByRole('dialog'), /no dedup id.* Every group gets the job These groups will all do it again: default, audit/);
@@ -198,16 +198,6 @@ run({
     await button(page, 'Search').click();
     await button(page, 'Stop').click();
     await shows(panel(page, 'Search by payload'), /The search was stopped.$/);
-  },
-
-  async "a role sees its own runners' schedules, and is told of the others"({ api }) {
-    await fill('jobs', 1, 1);
-    const own = await asRole('runner', "INSERT INTO qlog_ticks VALUES ('runner', 'jobs', 'digest', now()), ('other', 'jobs', 'secret', now())");
-    const page = await open('handlers', {}, { at: own });
-    await shows(rows(page, 'Schedules of runners'), /^digest jobs runner [^/]*$/);
-    await shows(panel(page, 'Schedules of runners'), /connect as other roles are hidden/);
-    const { rows: all, hidden } = (await api('tasks?queue=jobs')).answer.runner_schedules;
-    assert.deepEqual([all.map((row) => row.name), hidden], [['digest', 'secret'], null]);
   },
 
   async "a part of a worker's queues is never shown as all"({ api }) {
@@ -269,7 +259,7 @@ run({
     assert.equal((await act({ kind: 'end-back-off', queue: 'calls', groups: [''] }, 0)).state, 'done');
     assert.equal(await blocked(), 'held pause');
 
-    const page = await open('overview', { queue: 'calls' });
+    const page = await open('queue', { queue: 'calls' });
     await link(panel(page, 'Blocked keys'), 'held').click();
     await shows(page.locator('main'), /holds the pause of its key/);
     assert.equal((await act({ kind: 'run', target: { filter: { queue: 'calls', state: 'paused' } } }, 1)).state, 'done');
@@ -281,6 +271,8 @@ run({
     await fill('jobs', 17, 17);
     await finish('jobs');
     await die('jobs', 2, 'down');
+    await fill('busy', 1, 1);
+    await sql("SELECT FROM queue_pop('busy', lease => '1 h')");
     await please('wait for the standby');
     const standby = await startConsole([], { PGPORT: process.env.STANDBY_PORT });
     await becomes(async () => (await standby.api('failures')).answer.letters, 1);
@@ -291,6 +283,10 @@ run({
     await shows(panel(page, 'State'), /cannot run it again, because this server is a standby/);
     await go(page, 'handlers');
     await shows(panel(page, 'Schedules of runners'), /a standby cannot read qlog_ticks/);
+    await go(page, 'workers');
+    await shows(rows(page, 'Workers'), /^unnamed busy 1 /);
+    await go(page, 'queue', { queue: 'busy' });
+    await shows(panel(page, 'Depth'), /A standby records no history/);
 
     const primary = await startConsole();
     const action = { kind: 'retry-failures', error: 'down' };

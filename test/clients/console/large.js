@@ -47,7 +47,7 @@ run({
     const page = await open('failures', {}, { at });
     await button(page, 'Last 12 hours').click();
     await shows(rows(page, 'Errors').nth(1), new RegExp(`^${count(DEAD / 4)} LookupError: no order # in .* and 97 more 100 `));
-    await shows(panel(page, 'Errors'), new RegExp(`^Errors ${count(DEAD)} dead letters since .* with ${count(DEAD / 2 - 48)} rarer errors.$`));
+    await shows(panel(page, 'Errors'), new RegExp(`^Errors ${count(DEAD)} dead letters since .* with ${count(DEAD / 2 + 2)} errors\\.`));
     await picture(page, 'failures');
     await link(page, 'LookupError: no order #').click();
     await shows(panel(page, 'Newest dead letters'), new RegExp(`^Newest dead letters 50 of ${count(DEAD / 4)} jobs`));
@@ -59,7 +59,7 @@ run({
     assert.equal(await sql('SELECT sum(ready), sum(dead) FROM qlog_stat_queues'), `${DEAD / 4}|${0.75 * DEAD}`);
 
     await go(page, 'search', { text: '"order": 17,' });
-    await shows(page.getByRole('status'), /^The search has read all that is kept: [\d,]+ messages in 300 queues.$/);
+    await shows(page.getByRole('status'), /^The search has read all that is kept: [\d,]+ messages in 300 queues, and [\d,]+ unfinished jobs or dead letters, counted for each group.$/);
     await shows(rows(page, 'Search by payload'), /^done {"order" : 17, [^/]* mail.send customer 17 [^/]*$/);
     await picture(page, 'search');
     await rows(page, 'Search by payload').getByRole('link').click();
@@ -91,9 +91,9 @@ run({
     await go(usual, 'queue', { queue: 'app.jobs.type_7' });
     await shows(panel(usual, 'Back-off'), /HTTP 503/);
     await picture(usual, 'back-off');
-    await sql("INSERT INTO qlog_ticks VALUES ('app', 'mail.send', 'digest', now())");
+    await sql("INSERT INTO qlog_ticks VALUES (current_user, 'mail.send', 'digest', now())");
     await go(usual, 'handlers');
-    await shows(rows(usual, 'Schedules of runners'), /^digest mail.send app /);
+    await shows(rows(usual, 'Schedules of runners'), /^done mail.send digest pushed as /);
     await picture(usual, 'schedules');
 
     const names = await sql("SELECT array_agg(queue)::text FROM qlog_queues");

@@ -99,7 +99,7 @@ run({
     const leased = await rows("state = 'leased'");
     assert.deepEqual([summary.depth, summary.leased, summary.dead], [Number(depth), leased, dead]);
     assert.equal((await api('leases?queue=jobs')).answer.oldest.reduce((sum, row) => sum + row.messages, 0), leased);
-    assert.equal((await api('workers')).answer.workers.reduce((sum, row) => sum + row.jobs, 0), leased);
+    assert.equal((await api('workers')).answer.workers.reduce((sum, row) => sum + (row.jobs[0]?.count ?? 0), 0), leased);
     for (const group of (await api('queue?queue=jobs')).answer.groups) {
       const own = `consumer_group = '${group.consumer_group}'`;
       assert.deepEqual([group.lag, group.leased], [await rows(`${own} AND state <> 'dead' AND position IS NOT NULL`), await rows(`${own} AND state = 'leased'`)]);
@@ -112,8 +112,7 @@ run({
       await go(page, 'messages', { queue, state: 'dead', ...params });
       await shows(page.locator('.states b'), wanted.join(' / '));
     }
-    const others = await sql("SELECT sum(count) FROM (SELECT count(*) FROM qlog_messages WHERE state = 'dead' GROUP BY last_error ORDER BY 1 DESC OFFSET 20) AS rest");
-    await shows(panel(page, 'Reasons'), containing(`And ${others} dead letters with other reasons`));
+    assert.equal((await api('reasons?queue=jobs')).answer.total, Number(await sql("SELECT count(DISTINCT last_error) FROM qlog_messages WHERE state = 'dead'")));
   },
 
   async 'a filter finds text in every escape of JSON'({ api }) {

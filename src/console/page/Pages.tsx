@@ -1,0 +1,28 @@
+// The pages of a list whose length is known. The address has the number of each list's page, under the list's name.
+import { Pagination } from '@mantine/core';
+import { useEffect } from 'react';
+import type { ReactNode } from 'react';
+import { PAGE_ROWS } from '../common/answers';
+import { useParams } from './routes';
+
+const pageOf = (text = ''): number => (/^[1-9]\d{0,5}$/.test(text) ? Number(text) : 1);
+
+/** The number of rows before the chosen page. */
+export function useSkip(name: string, rows = PAGE_ROWS): string | undefined {
+  const [params] = useParams();
+  const page = pageOf(params[name]);
+  return page > 1 ? String((page - 1) * rows) : undefined;
+}
+
+/** A list that has shrunk below the chosen page goes back to its first. So this must be there even if the list has no rows. */
+export function Pages({ name, total = 0, rows = PAGE_ROWS }: { name: string; total?: number; rows?: number }): ReactNode {
+  const [params, change] = useParams();
+  const [page, pages] = [pageOf(params[name]), Math.ceil(total / rows)];
+  useEffect(() => {
+    if (page > Math.max(pages, 1)) change({ [name]: undefined }, true);
+  });
+  return pages > 1 && (
+    <Pagination mt="sm" size="sm" total={pages} value={page} onChange={(next) => change({ [name]: next > 1 ? String(next) : undefined })}
+      getControlProps={(control) => ({ 'aria-label': `${control} page` })} />
+  );
+}
