@@ -387,7 +387,10 @@ extern void sim_oracle_given_back(SimOracle *o, uint32_t lease, uint32_t message
 /* Told in a synchronous transaction: the messages of this delivery with the server's id of the lease, or with 0 that its pop has committed. */
 extern void sim_oracle_counted(SimOracle *o, uint32_t lease, uint64_t id);
 
-/* A part of this lease has expired. If the server crashes before the rest does, the start spares that rest. */
+/*
+ * Deliveries of this lease may not count as attempts. Either they were refused, or a part of the lease has expired: if the
+ * server crashes before the rest does, the start spares that rest.
+ */
 extern void sim_oracle_sliced(SimOracle *o, uint64_t id);
 
 extern bool sim_oracle_looked_up(SimOracle *o, const SimLookup *lookup);

@@ -593,6 +593,16 @@ choose_nack(void *context, SimProc *p, QcSmallPlan *small)
 		if (qc_lease_pinner(p->server->st, lease, range) != 0)
 			return false;
 	}
+
+	/*
+	 * Some nacks with a delay are refusals. Their messages hold their keys, and get their attempts
+	 * back.
+	 */
+	if (answer->delay_us % 3 == 1)
+	{
+		nack.spared = QC_NACK_REFUSED | QC_REFUSED_COUNTS | QC_REFUSED_HOLDS;
+		sim_oracle_sliced(p->world->oracle, held->lease);
+	}
 	w = qc_plan_small_writer(small);
 	qc_effect_put(&w, QC_EFFECT_NACK, &nack, held->n - answer->from);
 	for (uint32_t i = answer->from; i < held->n; i++)
