@@ -52,6 +52,7 @@ CREATE TABLE calls AS SELECT * FROM (VALUES
 	('manage', 'queue_reset', 'SELECT queue_reset(''every'', ''lease'')'),
 	('manage', 'queue_pause', 'SELECT queue_pause(''every'', ''both'')'),
 	('manage', 'queue_resume', 'SELECT queue_resume(''every'')'),
+	('manage', 'queue_end_back_off', 'SELECT queue_end_back_off(''every'')'),
 	('manage', 'queue_subscribe', 'SELECT queue_subscribe(''every'', ''h'')'),
 	('manage', 'queue_unsubscribe', 'SELECT queue_unsubscribe(''every'', ''g'')'),
 	('manage', 'queue_seek', 'SELECT queue_seek(''every'', ''g'', to_end => true)'),

@@ -1,15 +1,16 @@
 /*
  * pause_key.c
- *		queue_pause and queue_resume for one partition.
+ *		queue_pause and queue_resume for one partition, and queue_end_back_off.
  *
- * A partition is paused for a consumer group while one of its messages is due never. So both calls
- * only reschedule messages, as an UPDATE of qlog_messages does.
+ * A partition is held for a consumer group while one of its messages is due never, or waits after a refusal.
+ * So these calls reschedule messages, as an UPDATE of qlog_messages does.
  */
 #include "postgres.h"
 
 #include "fmgr.h"
 #include "miscadmin.h"
 
+#include "pg/catalog/alter.h"
 #include "pg/catalog/longer_form.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/record.h"
@@ -36,6 +37,7 @@ enum
 
 PG_FUNCTION_INFO_V1(queue_pause_partition);
 PG_FUNCTION_INFO_V1(queue_resume_partition);
+PG_FUNCTION_INFO_V1(queue_end_back_off);
 
 /* What a call is about. */
 typedef struct Key
@@ -114,17 +116,17 @@ key_scan(Key *key, QlogName *group, uint32 states)
 
 /* Lock a message, and reschedule it for the row's group unless it has left these states meanwhile. */
 static bool
-key_reschedule(const Key *key, const QlogRowRef *ref, uint32 states, int64 due)
+key_reschedule(const QlogListed *listed, const QlogRowRef *ref, uint32 states, int64 due)
 {
-	const QlogQueue *queue = &key->listed.queue;
+	const QlogQueue *queue = &listed->queue;
 	QlogCopy	copy;
-	QlogLockResult result = qlog_lock_row(queue, key->listed.name, ref, 0, LockWaitBlock, &copy);
+	QlogLockResult result = qlog_lock_row(queue, listed->name, ref, 0, LockWaitBlock, &copy);
 	const QlogHolder *holder = result == QLOG_LOCK_GONE ? NULL : qlog_copy_holder(&copy, ref->group);
 
 	/* A job that was replaced while it runs ends with its lease. */
 	if (holder == NULL || holder->withdrawn || (result == QLOG_LOCKED_CHANGED && (states & QLOG_STATE_BIT(holder->state)) == 0))
 		return false;
-	return qlog_finish_locked(queue, key->listed.name, &copy, ref->group, due, InvalidCommandId);
+	return qlog_finish_locked(queue, listed->name, &copy, ref->group, due, InvalidCommandId);
 }
 
 /* Pause the group's first message in these states. Returns false if there is none. */
@@ -138,7 +140,7 @@ key_pause_first(Key *key, QlogName *group, uint32 states)
 		CHECK_FOR_INTERRUPTS();
 
 		/* A retry without a time is about to become a dead letter. */
-		if (row->visible_at != 0 && key_reschedule(key, &row->ref, states, QC_NEVER))
+		if (row->visible_at != 0 && key_reschedule(&key->listed, &row->ref, states, QC_NEVER))
 			return true;
 	}
 	return false;
@@ -158,7 +160,7 @@ key_pause_running(Key *key, QlogName *group)
 	}
 	for (int i = list_length(refs); i-- > 0;)
 	{
-		if (key_reschedule(key, list_nth(refs, i), RUNNING | WAITING, QC_NEVER))
+		if (key_reschedule(&key->listed, list_nth(refs, i), RUNNING | WAITING, QC_NEVER))
 			return true;
 	}
 	return false;
@@ -222,8 +224,49 @@ queue_resume_partition(PG_FUNCTION_ARGS)
 		{
 			CHECK_FOR_INTERRUPTS();
 			if (row->visible_at > now)
-				(void) key_reschedule(key, &row->ref, states, now);
+				(void) key_reschedule(&key->listed, &row->ref, states, now);
 		}
 	}
 	PG_RETURN_VOID();
+}
+
+/* Stage the end of the waits of a queue's refused messages, in all groups. Returns their number. */
+static int64
+key_hurry_refused(const QlogListed *listed)
+{
+	uint32		states = QLOG_STATE_BIT(QLOG_STATE_RETRYING);
+	QlogBacklogFilter filter = {.horizon = qlog_stage_horizon(InvalidCommandId), .states = states, .high = PG_INT64_MAX - 1};
+	QlogBacklog *scan = qlog_backlog_begin(listed, &filter);
+	int64		now = qlog_now();
+	int64		n = 0;
+
+	for (const QlogBacklogRow *row; (row = qlog_backlog_next(scan)) != NULL;)
+	{
+		CHECK_FOR_INTERRUPTS();
+		if (row->failure.cause == QC_DEAD_REFUSED && row->visible_at > now && key_reschedule(listed, &row->ref, states, now))
+			n++;
+	}
+	return n;
+}
+
+/* Any change of a queue ends the pauses of its groups, so the definition is staged as it is. */
+Datum
+queue_end_back_off(PG_FUNCTION_ARGS)
+{
+	QlogListed *listed = palloc0(sizeof(QlogListed));
+	QlogName	name;
+	QlogQueue	queue;
+	int64		n = 0;
+
+	qlog_enter("queue_end_back_off()");
+	qlog_jobs_run_note_write();
+	qlog_require(fcinfo, ARG_QUEUE, "queue");
+	name = qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
+	qlog_alter_begin(name, false, ShareUpdateExclusiveLock, &queue);
+	qlog_refuse_while_restored(name);
+	qlog_lock_for_change(&queue, name);
+	if (!queue.own && qlog_list_get(queue.id, listed))
+		n = key_hurry_refused(listed);
+	qlog_alter_stage(&queue, name);
+	PG_RETURN_INT64(n);
 }

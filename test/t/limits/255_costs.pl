@@ -68,6 +68,7 @@ my @cases = (
 	[q{select queue_rename('q', 'r'); select queue_rename('r', 'q')}],
 	[q{select queue_pause('q', 'both')}],
 	[q{select queue_resume('q')}],
+	[q{select queue_end_back_off('q')}],
 	[q{select queue_owner('q', 'other'); select queue_owner('q', current_user::regrole)}],
 	[q{select queue_grant('q', 'other', 'push')}],
 	[q{select queue_revoke('q', 'other', 'push')}],
