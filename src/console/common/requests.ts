@@ -104,14 +104,15 @@ export const Action = v.variant('kind', [
   v.strictObject({ kind: v.literal('run'), target: Target, skip_unaffected }),
   v.strictObject({ kind: v.literal('reschedule'), target: Target, at: time, skip_unaffected }),
 
-  // `also` names the groups in which the message is not in this state, and that the user lets have the new one.
-  v.strictObject({ kind: v.literal('correct'), queue, id, payload: Payload, also: v.array(v.string()), state: v.optional(v.picklist(['dead', 'retrying']), 'dead') }),
+  // `also` names the groups in which the message has not failed, and that the user lets have the new one.
+  v.strictObject({ kind: v.literal('correct'), queue, id, payload: Payload, also: v.array(v.string()) }),
   v.strictObject({ kind: v.literal('reject'), queue, id, group: v.string() }),
   v.strictObject({ kind: v.literal('restart'), queue, id, group: v.string() }),
   v.strictObject({ kind: v.literal('send'), queue, id, group: v.string(), name: v.string(), payload: v.string() }),
   v.strictObject({ kind: v.literal('retry-failures'), error: v.string(), since: v.optional(time) }),
   v.strictObject({ kind: v.literal('run-again'), queue, id }),
   v.strictObject({ kind: v.literal('purge'), queue }),
+  v.strictObject({ kind: v.literal('end-back-off'), queue }),
   v.strictObject({
     kind: v.literal('push'), queue, payload: Payload, key: v.nullable(v.string()), headers: v.nullable(v.string()), delay: v.nullable(v.string()),
   }),
@@ -120,9 +121,6 @@ export const Action = v.variant('kind', [
 
   // Without a group, this holds for all.
   v.strictObject({ kind: v.picklist(['pause-key', 'resume-key']), queue, key: v.string(), group: v.optional(v.string()) }),
-
-  // The retries of these `groups` become due.
-  v.strictObject({ kind: v.literal('end-back-off'), queue, groups: v.array(v.string()) }),
   v.strictObject({ kind: v.picklist(['pause-schedule', 'resume-schedule', 'run-schedule']), queue, name: v.string(), skip_unaffected }),
   v.strictObject({ kind: v.picklist(['continue-flow', 'cancel-flow']), flow: v.pipe(v.string(), v.uuid('A flow id is a UUID.')) }),
   v.strictObject({
@@ -130,5 +128,11 @@ export const Action = v.variant('kind', [
   }),
 ]);
 
-/** An action, with the id, the count and the time of the preview that the user has agreed to. A script may skip the preview, but `previewed` insists on it. */
-export const Order = v.strictObject({ id, action: Action, count: v.pipe(v.number(), v.safeInteger(), v.minValue(0)), counted_at: time, previewed: v.optional(v.boolean()) });
+/**
+ * An action, with the id, the count and the time of the preview that the user has agreed to, and the codes of the warnings that they have seen.
+ * A script may skip the preview, but `previewed` insists on it.
+ */
+export const Order = v.strictObject({
+  id, action: Action, count: v.pipe(v.number(), v.safeInteger(), v.minValue(0)), counted_at: time,
+  previewed: v.optional(v.boolean()), accepted: v.optional(v.array(v.string())),
+});

@@ -4,10 +4,10 @@ import { useDebouncedValue } from '@mantine/hooks';
 import { useQuery } from '@tanstack/react-query';
 import { createContext, use, useEffect, useRef, useState } from 'react';
 import type { ReactElement, ReactNode } from 'react';
-import type { Job, Preview, Problem, Unaffected } from '../common/answers';
+import type { Job, Preview, Problem, Unaffected, Warning } from '../common/answers';
 import type { Action, Order } from '../common/requests';
 import { Failure, get, post, useRefresh } from './api';
-import { count } from './format';
+import { count, plural } from './format';
 import { Listing, ProblemNote } from './parts';
 
 const Dialogs = createContext<(dialog: ReactNode) => void>(() => undefined);
@@ -28,6 +28,8 @@ export function DialogHost({ children }: { children: ReactNode }): ReactElement 
   }, [dialog]);
   return <Dialogs value={open}>{children}{dialog}</Dialogs>;
 }
+
+const RECOUNT_MS = 3000;
 
 const isBusy = (job?: Job): boolean => job?.state === 'running' || job?.state === 'committing';
 const problemOf = (error: unknown): Problem => (error instanceof Failure ? error.problem : { kind: 'console', title: String(error) });
@@ -67,6 +69,14 @@ function Outcome({ job, done, unchanged, cancelling }: Pick<Props, 'done' | 'unc
   );
 }
 
+function Warnings({ warnings }: { warnings: Warning[] }): ReactNode {
+  return warnings.map(({ code, text, messages }) => (
+    <Alert key={code} color="yellow" role="note" p="sm" className="warning">
+      {messages !== undefined && <b>{plural(messages, 'message')}: </b>}<span className="prose">{text}</span>
+    </Alert>
+  ));
+}
+
 interface Props {
   title: string;
   /** Null while the form is incomplete. */
@@ -93,9 +103,18 @@ export function ActionDialog(props: Props): ReactElement {
   const { title, action, verb, effect, exceptions, done, unchanged, danger, needsMessages, withheld, onDone, children } = props;
   const open = useDialog();
   const refresh = useRefresh();
-  const [job, setJob] = useState<Job>();
+  const [last, setLast] = useState<{ job: Job; wanted: string; warnings: Warning[] }>();
   const [cancelling, setCancelling] = useState(false);
   const wanted = JSON.stringify(action);
+
+  // An action that has changed nothing leaves its form open, so that what was typed is not lost.
+  const isRepeatable = (each: Job): boolean => Boolean(children) && Boolean(unchanged?.(each));
+  const busy = isBusy(last?.job);
+  const over = last?.job.state === 'unknown' || (last?.job.state === 'done' && !isRepeatable(last.job));
+
+  // Once the fields are edited, the last attempt says nothing about them.
+  const attempt = busy || over || last?.wanted === wanted ? last : undefined;
+  const job = attempt?.job;
   const [settled] = useDebouncedValue(wanted, 200);
   const preview = useQuery<Preview, Failure>({
     queryKey: ['preview', settled],
@@ -105,21 +124,31 @@ export function ActionDialog(props: Props): ReactElement {
     gcTime: 0,
     refetchOnWindowFocus: false,
     refetchOnReconnect: false,
+    refetchInterval: ({ state }) => (state.error?.general && !over ? RECOUNT_MS : false),
   });
 
-  const [busy, over] = [isBusy(job), job?.state === 'done' || job?.state === 'unknown'];
   const counted = action && !withheld && settled === wanted && !preview.isFetching && !preview.isError ? preview.data : undefined;
   const n = preview.data?.count;
   const nothing = needsMessages && n === 0;
   const unaffected = preview.data?.unaffected;
   const emptiness = unaffected?.waiting ? 'There is nothing to do.' : 'No message matches, so there is nothing to do.';
+  const foreseen = preview.data?.warnings ?? [];
+  const learnt = attempt?.warnings.filter(({ code }) => !foreseen.some((each) => each.code === code)) ?? [];
+  const warnings = over ? job?.warnings ?? [] : [...foreseen, ...learnt];
+  const obstacle = !busy && !over && preview.error && problemOf(preview.error);
   const close = (): void => { if (!busy) open(null); };
+
+  // The dialog belongs to its page. Only a running action keeps it open, because nothing else would report its end.
+  useEffect(() => {
+    addEventListener('popstate', close);
+    return () => removeEventListener('popstate', close);
+  });
 
   async function run(order: Order): Promise<void> {
     setCancelling(false);
-    const { state } = await follow(order, setJob);
-    if (state === 'done') onDone?.();
-    if (state === 'failed' || state === 'cancelled') void preview.refetch();
+    const ended = await follow(order, (next) => setLast({ job: next, wanted, warnings: [...learnt, ...next.warnings ?? []] }));
+    if (ended.state === 'done') onDone?.();
+    if (ended.state === 'done' ? isRepeatable(ended) : ended.state !== 'unknown') void preview.refetch();
     void refresh();
   }
 
@@ -133,16 +162,16 @@ export function ActionDialog(props: Props): ReactElement {
     <Modal opened onClose={close} title={title} size={720} withCloseButton={false} closeOnClickOutside={false} returnFocus={false} transitionProps={{ duration: 0 }}>
       <form onSubmit={(event) => {
         event.preventDefault();
-        if (action && counted && !busy && !over && !nothing) void run({ id: counted.id, action, count: counted.count, counted_at: counted.counted_at, previewed: true });
+        if (!action || !counted || busy || over || nothing) return;
+        void run({ id: counted.id, action, count: counted.count, counted_at: counted.counted_at, previewed: true, accepted: warnings.map(({ code }) => code) });
       }}>
         <Stack gap="sm">
           {!over && children && <Stack component="fieldset" gap="sm" className="bare" inert={busy}>{children}</Stack>}
           {!over && preview.data && <Text size="sm" component="div">{nothing ? emptiness : effect?.(preview.data.count, preview.data)}</Text>}
           {!over && unaffected && <div inert={busy}>{exceptions?.(unaffected)}</div>}
           {!over && n === undefined && preview.isFetching && <Group gap="xs"><Loader size="xs" /><Text size="sm">Counting the messages…</Text></Group>}
-          {!job && preview.error && (
-            <ProblemNote problem={problemOf(preview.error)}><Button variant="default" size="xs" onClick={() => void preview.refetch()}>Try again</Button></ProblemNote>
-          )}
+          <Warnings warnings={warnings} />
+          {obstacle && obstacle.title !== job?.problem?.title && <ProblemNote problem={obstacle} />}
           {job && !busy && <Outcome job={job} done={done} unchanged={unchanged} cancelling={cancelling} />}
           {job && busy && (
             <div role="status">
@@ -154,7 +183,10 @@ export function ActionDialog(props: Props): ReactElement {
           {/* Some actions cancel a job or a flow, so the buttons that give up an action avoid that word. */}
           <Group justify="flex-end" gap="xs" className="decides">
             {busy && <Button key="cancel" autoFocus variant="default" onClick={() => setCancelling(true)} loading={cancelling}>Stop</Button>}
-            {!busy && <Button key={job?.state} autoFocus={job !== undefined} variant="default" onClick={close}>{job ? 'Close' : 'Go back'}</Button>}
+            {(obstacle || (nothing && !busy && !over)) && (
+              <Button variant="subtle" mr="auto" onClick={() => void preview.refetch()}>{obstacle ? 'Try again' : 'Count again'}</Button>
+            )}
+            {!busy && <Button key={last?.job.state} autoFocus={last !== undefined} variant="default" onClick={close}>{job ? 'Close' : 'Go back'}</Button>}
             {!busy && !over && <Button type="submit" color={danger ? 'red.8' : undefined} disabled={!counted || nothing}>{n === undefined ? title : verb(n)}</Button>}
           </Group>
         </Stack>

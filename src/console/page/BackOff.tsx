@@ -1,32 +1,14 @@
 // The pause of a queue whose jobs have found another service unavailable: its end, its reason, and the way to end it.
-import { Button, Checkbox, Stack, Text } from '@mantine/core';
-import { useState } from 'react';
+import { Button, Stack, Text } from '@mantine/core';
 import type { ReactElement, ReactNode } from 'react';
 import type { BackOff as Found, Queue } from '../common/answers';
-import { ActionDialog, useDialog } from './ActionDialog';
+import { useDialog } from './ActionDialog';
 import { useRead } from './api';
-import { pauseNote } from './dialogs';
+import { EndBackOffDialog } from './dialogs';
 import { isBackOff, useHealth } from './Findings';
 import { local, plural } from './format';
 import { Count, Go, Grid, Loaded, Name, Panel, Time, WhyNot } from './parts';
 import { to } from './routes';
-
-function EndDialog({ queue, groups }: { queue: Queue; groups: string[] }): ReactElement {
-  const [hurries, setHurries] = useState(true);
-  return (
-    <ActionDialog title="End the back-off" action={{ kind: 'end-back-off', queue: queue.queue, groups: hurries ? groups : [] }}
-      verb={() => 'End the back-off'} unchanged={({ answer }) => answer === 'unchanged' && 'the queue is gone'}
-      done={({ touched }) => `The back-off was ended, and ${plural(touched, 'job')} made due.${pauseNote(queue)}`}>
-      <Text size="sm">
-        This ends the back-offs of all groups of <Name name={queue.queue} />. If the service still refuses, the
-        next job begins another. A pause that someone has set on purpose stays, also that of a key.
-      </Text>
-      <Checkbox label="Also make all retries of the groups that back off due now" checked={hurries}
-        description="Otherwise a refused job keeps its own wait, and its key waits with it."
-        onChange={(event) => setHurries(event.target.checked)} />
-    </ActionDialog>
-  );
-}
 
 function Details({ queue, found: { pauses, errors }, refused, isPaused }: {
   queue: Queue; found: Found; refused: string[]; isPaused: boolean
@@ -41,7 +23,7 @@ function Details({ queue, found: { pauses, errors }, refused, isPaused }: {
   return (
     <Panel title="Back-off" note={`Jobs have said that a service which they call is unavailable. ${outlook}`}
       tools={queue.may.manage &&
-        <Button size="xs" onClick={() => open(<EndDialog queue={queue} groups={groups} />)}>End the back-off</Button>}>
+        <Button size="xs" onClick={() => open(<EndBackOffDialog queue={queue} />)}>End the back-off</Button>}>
       <Stack gap={6}>
         {pauses.map(({ consumer_group, keys, messages, blocked_until }) => (
           <Text key={consumer_group} size="sm">

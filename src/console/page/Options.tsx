@@ -7,7 +7,7 @@ import { OPTIONS, removesMessages } from '../common/options';
 import type { Option } from '../common/options';
 import { ActionDialog, useDialog } from './ActionDialog';
 import { plural } from './format';
-import { Panel } from './parts';
+import { Grid, Panel } from './parts';
 import { QueueFrame } from './QueueFrame';
 
 /** qlog prints every duration in seconds. */
@@ -30,6 +30,18 @@ function Field({ option, value, onChange }: { option: Option; value: string; onC
   );
 }
 
+/** The values as the server has understood them, which need not be as they were typed. */
+function Understood({ names, before, after }: { names: string[]; before: Queue['options']; after: Queue['options'] }): ReactElement {
+  const valueIn = (options: Queue['options'], name: string): string => readable(String(options[name] ?? 'the default'));
+  return (
+    <Grid rows={names} columns={[
+      { title: 'Option', is: ['main'], cell: (name) => <span className="mono">{name}</span> },
+      { title: 'Now', cell: (name) => valueIn(before, name) },
+      { title: 'Will be', cell: (name) => <b>{valueIn(after, name)}</b> },
+    ]} />
+  );
+}
+
 function Form({ queue }: { queue: Queue }): ReactElement {
   const open = useDialog();
   const [edits, setEdits] = useState<Record<string, string>>({});
@@ -40,7 +52,12 @@ function Form({ queue }: { queue: Queue }): ReactElement {
   const save = (): void => open(
     <ActionDialog title="Change options" action={{ kind: 'options', queue: queue.queue, changes }} danger={removes} onDone={() => setEdits({})}
       verb={() => `Change ${plural(changes.length, 'option')}`} done={() => 'The options were changed.'}
-      effect={(n) => removes && <Alert color="red">Retention removes messages whether or not they were read. Up to <b>{plural(n, 'unfinished message')}</b> may go at once.</Alert>} />,
+      effect={(n, { options = {} }) => (
+        <>
+          <Understood names={changes.map(({ name }) => name)} before={queue.options} after={options} />
+          {removes && <Alert color="red" mt="sm">Retention removes messages whether or not they were read. Up to <b>{plural(n, 'unfinished message')}</b> may go at once.</Alert>}
+        </>
+      )} />,
   );
 
   return (

@@ -14,7 +14,7 @@ type Change = 'run' | 'redrive' | 'reschedule' | 'delete';
 
 const CHANGES: Record<Change, { title: string; verb: string; past: string; states: State[]; will: string }> = {
   run: { title: 'Run now', verb: 'Run', past: 'made due', states: ['delayed', 'retrying', 'paused'], will: 'will be due at once.' },
-  redrive: { title: 'Redrive', verb: 'Redrive', past: 'redriven', states: ['dead'], will: 'will go back to the group that failed, with fresh attempts.' },
+  redrive: { title: 'Redrive', verb: 'Redrive', past: 'redriven', states: ['dead'], will: 'will go back to the group that failed, with fresh attempts, behind the messages that wait.' },
   reschedule: { title: 'Reschedule', verb: 'Reschedule', past: 'rescheduled', states: ['ready', 'leased', 'retrying', 'delayed', 'dead'], will: 'will wait until then.' },
   delete: { title: 'Delete', verb: 'Delete', past: 'deleted', states: ['ready', 'leased', 'retrying', 'delayed', 'paused', 'dead'], will: 'will be deleted for good.' },
 };
@@ -76,7 +76,10 @@ function ChangeDialog({ kind, queue, target, onDone }: { kind: Change; queue: Qu
           <b>{plural(n, `${state} message`)}</b> of <Name name={queue.queue} />{' '}
           {kind === 'reschedule' && at.getTime() < Date.now() ? 'will be due at once, because that time has passed.' : will}{woken}{paused}
           {state === 'leased' && ' A consumer may still be working on a leased message.'}
-          {queue.groups.length > 1 && (state === 'delayed' ? ' This holds for all groups.' : ' A message counts once for each group.')}
+          {queue.groups.length > 1 && (state === 'delayed'
+            ? ' This holds for each group in which the message is delayed. If only some groups have postponed it, the others keep it as it is.'
+            : ' A message counts once for each group, and the groups in which it does not match keep it as it is.')}
+          {state === 'paused' && ' That ends the pause of the key, whose later messages then run.'}
           {!target.picked && (
             <Text size="sm" mt={4}>Nothing is selected, so this applies to <b>{isNarrowed(target.filter) ? 'all that match the filter' : `all ${state} messages of the queue`}</b>.</Text>
           )}
@@ -139,13 +142,19 @@ export function CorrectDialog({ queue: { queue, groups }, id, state, copies, con
   const [payload, setPayload] = useState<Payload>({
     format: content.format, text: content.format === 'json' ? indented(content.text) : content.text.replace(/..(?!$)/g, '$& '),
   });
-  const also = groups.map((group) => group.consumer_group).filter((name) => !copies.some((copy) => copy.state === state && copy.consumer_group === name));
+  const also = groups.map((group) => group.consumer_group).filter((name) => !copies.some((copy) => (copy.state === 'dead' || copy.state === 'retrying') && copy.consumer_group === name));
   const [agreed, setAgreed] = useState(also.length === 0);
   const hasSteps = useRead('timelines', { queue, id }).data?.some((job) => job.steps > 0);
   return (
-    <ActionDialog title="Correct and run" action={faultOf(payload) ? null : { kind: 'correct', queue, id, state, payload, also }} needsMessages withheld={!agreed}
-      verb={() => 'Run the corrected message'} done={(job) => <Pushed queue={queue} job={job}>The corrected message was pushed.</Pushed>} unchanged={nothingPushed}
-      effect={(n) => <><b>{plural(n, state === 'dead' ? 'dead letter' : 'retrying message')}</b> will be replaced by this message, which keeps the key and the headers.</>}>
+    <ActionDialog title="Correct and run" action={faultOf(payload) ? null : { kind: 'correct', queue, id, payload, also }} needsMessages withheld={!agreed}
+      verb={() => 'Run the corrected message'} done={(job) => <Pushed queue={queue} job={job}>The corrected message was pushed.</Pushed>}
+      unchanged={({ pushed }) => !pushed && 'the job is running, or has left its queue. If it fails again, count again and confirm'}
+      effect={(n) => (
+        <>
+          <b>{plural(n, 'failed message')}</b> will be replaced by this one, which gets a new id and goes behind the messages that wait.
+          It keeps the key, the headers, the dedup id and, unless it has died, the end of its time to live.
+        </>
+      )}>
       {error !== null && <Text size="sm" lineClamp={4} className="alarming mono prose">{error}</Text>}
       <PayloadField payload={payload} onChange={setPayload} />
       {hasSteps && <Alert color="yellow" title="The steps would be repeated">A corrected message is a new job, which begins at its first step.</Alert>}
@@ -168,7 +177,7 @@ export function RunAgainDialog({ queue, id }: { queue: Queue; id: string }): Rea
       done={(job) => <Pushed queue={name} job={job}>{`The job was pushed again.${pauseNote(queue)}`}</Pushed>}>
       <Text size="sm">
         This pushes a new message to <Name name={name} />, with the same payload, key and headers.
-        It has a new id and no dedup id, and a long job begins at its first step.{pauseNote(queue)}
+        It has a new id, no dedup id and no time to live, and is no member of a flow. A long job begins at its first step.{pauseNote(queue)}
       </Text>
       <Alert color="yellow" title="Every group gets the job" role="note">
         {groups.length > 1 ? <>These groups will all do it again: {names}.</> : 'Whatever the job has done, it will do again.'}
@@ -182,7 +191,8 @@ export function RejectDialog({ queue, id, group }: { queue: string; id: string; 
     <ActionDialog title="Make a dead letter" action={{ kind: 'reject', queue, id, group }} needsMessages verb={() => 'End its retries'}
       done={() => 'The message is a dead letter.'}
       unchanged={({ touched }) => touched === 0 && 'a worker has taken the message, or a limit or an earlier message of its key is in the way'}
-      effect={() => 'The message will be made due, popped, and rejected with its last error. A worker that pops at that very moment may get it first.'} />
+      effect={() => 'The message will be made due, popped, and rejected with its last error. The later messages of its key then go on. '
+        + 'A worker that pops at that very moment may get it first.'} />
   );
 }
 
@@ -192,7 +202,7 @@ export function PurgeDialog({ queue: { queue, groups } }: { queue: Queue }): Rea
       done={({ touched }) => `${messages(touched)} ${touched === 1 ? 'was' : 'were'} deleted.`} unchanged={({ touched }) => touched === 0 && 'the messages are gone already'}
       effect={(n) => (
         <>
-          <b>{messages(n)}</b> of <Name name={queue} /> will be deleted for good, <b>also running jobs, delayed messages and dead letters</b>. Later pushes stay.
+          <b>{messages(n)}</b> of <Name name={queue} /> will be deleted for good, <b>also running jobs, delayed messages and dead letters</b>. That ends the pauses of keys. Later pushes stay.
           {groups.length > 1 && ' A message counts once for each group.'}
         </>
       )} />
@@ -225,7 +235,7 @@ export function PushDialog({ queue }: { queue: string }): ReactElement {
 }
 
 const SIDES = {
-  pause: { pop: 'Pops: consumers find nothing, and messages pile up', push: 'Pushes: they fail, with the transactions that make them', both: 'Both' },
+  pause: { pop: 'Pops: consumers find nothing, and messages pile up or expire', push: 'Pushes: they fail, with the transactions that make them', both: 'Both' },
   resume: { both: 'Both', pop: 'Only pops', push: 'Only pushes' },
 };
 
@@ -244,6 +254,19 @@ export function PauseDialog({ queue: { queue, paused }, kind }: { queue: Queue; 
         ))}
       </Radio.Group>
     </ActionDialog>
+  );
+}
+
+export function EndBackOffDialog({ queue }: { queue: Queue }): ReactElement {
+  return (
+    <ActionDialog title="End the back-off" action={{ kind: 'end-back-off', queue: queue.queue }} verb={() => 'End the back-off'}
+      done={({ touched }) => `The back-off was ended, and ${plural(touched, 'job')} made due.${pauseNote(queue)}`}
+      effect={(n) => (
+        <>
+          This ends the back-offs of all groups and keys of <Name name={queue.queue} />. The jobs that a service has refused, now <b>{count(n)}</b>, will
+          be due at once. If the service still refuses, they begin another back-off. Other retries keep their waits, and a pause that someone has set stays.
+        </>
+      )} />
   );
 }
 

@@ -1,9 +1,8 @@
-// Reads and ends the pauses that jobs start with queue_back_off.
+// Reads the pauses that jobs start with queue_back_off.
 import type { BackOff, BackOffPause, WaitingError } from '../common/answers';
-import type { Action } from '../common/requests';
 import type { Transaction } from './database';
 import { masked } from './messages';
-import { joined, Sql, sql } from './sql';
+import { sql } from './sql';
 
 const SAMPLED_RETRIES = 1000;
 const LISTED_ERRORS = 5;
@@ -30,19 +29,4 @@ export async function backOff(tx: Transaction, queue: string, isRefused: boolean
       LIMIT ${SAMPLED_RETRIES}) AS retries
     GROUP BY consumer_group, ${masked(sql`line`)} ORDER BY jobs DESC, 1, 2 LIMIT ${LISTED_ERRORS}`);
   return { pauses, errors };
-}
-
-/**
- * Any change of a queue ends the back-offs of its groups. If pops were paused on purpose, a repeated pause is that
- * change, and they stay paused. A key waits until its refused job is due. A paused job is no retry, so its key stays paused.
- */
-export function endBackOff({ qlog }: Transaction, { queue, groups }: Extract<Action, { kind: 'end-back-off' }>): Sql {
-  const change = sql`CASE WHEN paused IN ('pop', 'both') THEN ${qlog}.queue_pause(queue, 'pop')
-  ELSE ${qlog}.queue_resume(queue, 'pop') END`;
-  const source = sql`FROM ${qlog}.qlog_queues WHERE queue = ${queue}`;
-  if (groups.length === 0) return sql`SELECT 0 AS messages, ${change}\n${source}`;
-  return sql`WITH due AS (UPDATE ${qlog}.qlog_messages SET visible_at = now()
-  WHERE queue = ${queue} AND consumer_group IN (${joined(groups.map((group) => sql`${group}`), ', ')})
-    AND state = 'retrying' AND visible_at > now() RETURNING 1)
-SELECT (SELECT count(*) FROM due) AS messages, ${change}\n${source}`;
 }

@@ -6,10 +6,18 @@ import { sql } from './sql';
 /** That view cannot look up an id, and reads every payload. It may take more letters or time only if the user asks. */
 const UNASKED = { letters: 50_000, ms: 500 };
 
-/** A job can lie dead in one group twice, but then has two positions. */
-export interface Letter extends Copy { message_id: string | null; position: number | null }
+export interface Letter extends Copy { message_id: string | null; position: number | null; place: string }
 
-const keyOf = (row: Letter): string => JSON.stringify([row.message_id, row.position, row.consumer_group]);
+type Death = Pick<Letter, 'message_id' | 'position' | 'consumer_group' | 'died_at'>;
+
+/** A job that a seek has brought back can die again at the same position, so several letters may have one key. */
+const keyOf = (row: Death): string => JSON.stringify([row.message_id, row.position, row.consumer_group]);
+
+function byKey<Row extends Death>(rows: Row[]): Map<string, Row[]> {
+  const lists = new Map<string, Row[]>();
+  for (const row of rows) lists.set(keyOf(row), [...lists.get(keyOf(row)) ?? [], row]);
+  return lists;
+}
 
 /** Sets `died_at` in the dead ones among the rows, or leaves it out if that would take too long. */
 export async function addDeaths(tx: Transaction, queue: string, rows: Letter[], isAsked: boolean): Promise<void> {
@@ -21,11 +29,20 @@ export async function addDeaths(tx: Transaction, queue: string, rows: Letter[], 
     SELECT message_id, "position", consumer_group, died_at FROM ${qlog}.qlog_dead_letters
     WHERE queue = ${queue} AND message_id = ANY (${letters.flatMap((row) => row.message_id ?? [])}::uuid[])`;
   const deaths = await tx.unlessDenied(async () => {
-    if (isAsked) return tx.rows<Letter>(lookup);
+    if (isAsked) return tx.rows<Death>(lookup);
     const [size] = await tx.rows<{ dead: number }>(sql`SELECT dead FROM ${qlog}.qlog_stat_queues WHERE queue = ${queue}`);
-    return (size?.dead ?? 0) > UNASKED.letters ? undefined : tx.rowsWithin<Letter>(UNASKED.ms, lookup);
+    return (size?.dead ?? 0) > UNASKED.letters ? undefined : tx.rowsWithin<Death>(UNASKED.ms, lookup);
   });
   if (deaths === undefined) return;
-  const times = new Map(deaths?.map((row) => [keyOf(row), row.died_at]));
-  for (const row of letters) row.died_at = times.get(keyOf(row)) ?? null;
+  const times = byKey(deaths ?? []);
+
+  // The view lists a group's letters in the order of their places. A page may have only some of those with one key.
+  const repeated = [...times.values()].flatMap((list) => list[1]?.message_id ?? []);
+  const twins = byKey(repeated.length === 0 ? [] : await tx.rows<Letter>(sql`
+    SELECT message_id, "position", consumer_group, encode(place, 'hex') AS place FROM ${qlog}.qlog_messages AS m
+    WHERE queue = ${queue} AND state = 'dead' AND message_id = ANY (${repeated}::uuid[]) ORDER BY m.place`));
+  for (const row of letters) {
+    const index = twins.get(keyOf(row))?.findIndex(({ place }) => place === row.place) ?? 0;
+    row.died_at = times.get(keyOf(row))?.[index]?.died_at ?? null;
+  }
 }

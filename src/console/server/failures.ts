@@ -6,6 +6,7 @@ import { changedMeanwhile, KEPT_MS, withProgress } from './counted';
 import type { Transaction } from './database';
 import { masked } from './messages';
 import { joined, paged, Sql, sql } from './sql';
+import { countJobs, deleteOlderLetters } from './twins';
 
 type Retry = Extract<Action, { kind: 'retry-failures' }>;
 
@@ -87,7 +88,8 @@ export async function failedJobs(tx: Transaction, { since, error, queue, skip }:
 
 /**
  * Stands for one letter, both in qlog_dead_letters, which has the time of its death, and in qlog_messages, which can
- * change it. A job that is retried and dies again has a new position, and so is another letter. Unlike a list of ids,
+ * change it. A job that is retried and dies again has a new position, and so is another letter. Only one that a seek
+ * has brought back dies at its old position, and its two letters are then twins (twins.ts). Unlike a list of ids,
  * a list of these keys leaves the scan in the order of the deaths, so the jobs of a partition keep their order.
  */
 const LETTER_KEY = sql`hashtextextended((queue, consumer_group, message_id, "position")::text, 0)`;
@@ -95,9 +97,12 @@ const LETTER_KEY = sql`hashtextextended((queue, consumer_group, message_id, "pos
 /** The letters that a dialog has shown. */
 interface Shown { error: string; since?: string; queues: string[]; keys: string[]; bytes: number }
 
-const byPreview = new Map<string, Shown>();
+/** The jobs that these letters stand for. */
+interface CountedJobs extends Shown { jobs: number; hasTwins: boolean }
 
-function remember(preview: string, shown: Shown): void {
+const byPreview = new Map<string, CountedJobs>();
+
+function remember(preview: string, shown: CountedJobs): void {
   let letters = [...byPreview.values()].reduce((sum, { keys }) => sum + keys.length, shown.keys.length);
   for (const [id, { keys }] of byPreview) {
     if (letters <= REMEMBERED_LETTERS) break;
@@ -108,18 +113,19 @@ function remember(preview: string, shown: Shown): void {
   setTimeout(() => byPreview.delete(preview), KEPT_MS).unref();
 }
 
-function retryStatement({ qlog }: Transaction, { error, queues, keys }: Shown): Sql {
+function lettersOf({ error, queues, keys }: Shown): Sql {
   const names = queues.length > 0 ? joined(queues.map((queue) => sql`${queue}`), ', ') : sql`NULL`;
-  return sql`UPDATE ${qlog}.qlog_messages SET visible_at = now()
-WHERE state = 'dead' AND ${hasError(sql`last_error`, error)}
+  return sql`state = 'dead' AND ${hasError(sql`last_error`, error)}
   AND ${LETTER_KEY} = ANY (${keys}::bigint[])
-  AND queue IN (${names})
-RETURNING message_id`;
+  AND queue IN (${names})`;
 }
+
+const retryStatement = ({ qlog }: Transaction, shown: Shown): Sql =>
+  sql`UPDATE ${qlog}.qlog_messages SET visible_at = now()\nWHERE ${lettersOf(shown)}\nRETURNING message_id`;
 
 export async function previewRetry(
   tx: Transaction, id: string, { since, error }: Retry,
-): Promise<Pick<Preview, 'count' | 'sql' | 'queues'>> {
+): Promise<Pick<Preview, 'count' | 'sql' | 'queues' | 'warnings'>> {
   await tx.widenMemory();
   const rows = await tx.rows<QueueOfFailure & { keys?: string[] | null; bytes: number }>(countByQueue(tx, since, error, sql`,
     array_agg(${LETTER_KEY}::text) FILTER (WHERE message_id IS NOT NULL) AS keys,
@@ -132,19 +138,21 @@ export async function previewRetry(
     keys: retried.flatMap((row) => row.keys ?? []),
     bytes: retried.reduce((sum, row) => sum + row.bytes, 0),
   };
-  remember(id, shown);
+  const { jobs, warnings } = await countJobs(tx, lettersOf(shown));
+  remember(id, { ...shown, jobs, hasTwins: warnings.length > 0 });
   for (const row of rows) delete row.keys;
-  return { count: shown.keys.length, sql: retryStatement(tx, shown).shown(), queues: rows };
+  return { count: jobs, sql: retryStatement(tx, shown).shown(), queues: rows, warnings };
 }
 
 /** Retries the letters of the preview that are still there. Only a preview can say which those are. */
 export async function retry(tx: Transaction, { id, count }: Order, { since, error }: Retry, job: Job): Promise<void> {
   const shown = byPreview.get(id);
-  if (shown?.error !== error || shown.since !== since || shown.keys.length !== count) throw changedMeanwhile();
+  if (shown?.error !== error || shown.since !== since || shown.jobs !== count) throw changedMeanwhile();
   await tx.widenMemory();
   if (count <= IN_MEMORY.letters && shown.bytes <= IN_MEMORY.bytes) {
     await tx.widenMemory('qlog.transaction_memory', IN_MEMORY.limit);
   }
+  if (shown.hasTwins) await deleteOlderLetters(tx, lettersOf(shown), job);
   const statement = withProgress(retryStatement(tx, shown), sql`count(*) AS messages`);
   job.sql += `${statement.shown()}\n`;
   const { messages } = await tx.row<{ messages: number }>(statement);

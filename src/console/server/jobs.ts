@@ -1,8 +1,8 @@
 // Actions run apart from their request, so that the page can follow them, cancel them, and always learn how they have ended.
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Job } from '../common/answers';
+import type { Job, Warning } from '../common/answers';
 import type { Order } from '../common/requests';
-import { perform, progressOf } from './actions';
+import { perform, progressOf, unaccepted } from './actions';
 import { Cancelled } from './database';
 import type { Database } from './database';
 import { problemOf, Trouble } from './problem';
@@ -66,17 +66,18 @@ export class Jobs {
 
   private async run(order: Order, entry: Entry): Promise<void> {
     const { job, stop: { signal } } = entry;
+    let warnings: readonly Warning[] = [];
     try {
       await this.database.transaction({ signal, writes: true, patient: true }, async (tx) => {
         entry.pid = tx.pid;
         entry.role = tx.status.role;
+        ({ warnings } = tx);
 
-        // No rollback undoes the end of a lease, so it cannot be cancelled.
-        if ('lease' in order.action) job.state = 'committing';
         await perform(tx, order, job);
         job.state = 'committing';
       });
       job.state = 'done';
+      job.warnings = unaccepted(order, warnings);
       job.sql += 'COMMIT;';
     } catch (error) {
       job.problem = error instanceof Cancelled ? undefined : problemOf(error);

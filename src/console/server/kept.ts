@@ -4,6 +4,7 @@ import { PAGE_ROWS } from '../common/answers';
 import type { KeptHit, KeptPlace, KeptSearch } from '../common/answers';
 import type { OfKept } from '../common/requests';
 import type { Transaction } from './database';
+import { HEADERS_ANEW } from './members';
 import { containing, readsIn } from './messages';
 import { doneInAllGroups } from './outcomes';
 import { Trouble } from './problem';
@@ -177,7 +178,8 @@ export async function searchKept(tx: Transaction, request: OfKept): Promise<Kept
 /** A new push of a kept message. It gets no dedup id, with which the push could be dropped as a duplicate. */
 export function pushAgain({ qlog }: Transaction, queue: string, id: string): Sql {
   const push = (payload: Sql): Sql =>
-    sql`${qlog}.queue_push(${queue}::text, ${payload}, partition => partition, headers => headers, delay => interval '0')`;
+    sql`${qlog}.queue_push(${queue}::text, ${payload}, partition => partition,
+    headers => ${HEADERS_ANEW}, delay => interval '0')`;
   return sql`SELECT CASE WHEN payload_bytes IS NULL
   THEN ${push(sql`payload`)}
   ELSE ${push(sql`payload_bytes`)} END AS pushed

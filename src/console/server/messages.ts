@@ -185,7 +185,7 @@ export async function message(tx: Transaction, queue: string, id: string, readsA
   if (!row) return null;
   const { is_binary, payload, payload_size, headers, headers_size, ...facts } = row;
   const copies = await tx.rows<Letter>(sql`
-    SELECT message_id, "position", consumer_group, state, attempt, visible_at, last_error FROM ${tx.qlog}.qlog_messages
+    SELECT message_id, "position", encode(place, 'hex') AS place, consumer_group, state, attempt, visible_at, last_error FROM ${tx.qlog}.qlog_messages
     WHERE queue = ${queue} AND message_id = ${id} ORDER BY consumer_group`);
   await addDeaths(tx, queue, copies, readsAll);
   return {

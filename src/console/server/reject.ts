@@ -21,8 +21,10 @@ export async function reject(tx: Transaction, action: Rejection, job: Job): Prom
     job.sql += `${statement.shown()}\n`;
     return statement;
   };
+
+  // The wait of a retry may end with its ttl, and the server refuses to reschedule a message for that time.
   const [message] = await tx.rows<{ partition: string; due: string; last_error: string | null }>(sql`
-    SELECT partition, visible_at::text AS due, last_error FROM ${qlog}.qlog_messages WHERE ${where(action)} FOR UPDATE`);
+    SELECT partition, least(visible_at, expires_at - interval '1 ms')::text AS due, last_error FROM ${qlog}.qlog_messages WHERE ${where(action)} FOR UPDATE`);
   if (!message) return;
   const { paused, ahead } = await tx.row<{ paused: boolean; ahead: number }>(sql`
     SELECT paused IN ('pop', 'both') AS paused, (SELECT count(*) FROM ${qlog}.qlog_messages

@@ -143,7 +143,7 @@ run({
     const field = page.getByRole('textbox', { name: 'Payload in hex' });
     assert.equal(await field.inputValue(), '01 02');
     await field.fill('01 ff');
-    await shows(page.getByRole('dialog'), /do this job twice.*did not fail: audit\..*1 dead letter will be replaced.*'01 ff'/);
+    await shows(page.getByRole('dialog'), /do this job twice.*did not fail: audit\..*1 failed message will be replaced.*'01 ff'/);
     assert(await button(page, 'Run the corrected message').isDisabled());
     await page.getByLabel('Send it to them too').check();
     await button(page, 'Run the corrected message').click();
@@ -250,7 +250,8 @@ run({
     await field('ordered').selectOption('true');
     await field('retry_limit').fill('many');
     await button(page, 'Save').click();
-    await confirm(page, 'Change 3 options', /retry_limit.*Nothing was changed/s);
+    await shows(page.getByRole('alert'), /retry_limit/);
+    await button(page, 'Go back').click();
     assert.equal(await sql('SELECT options FROM qlog_queues'), '{"lease": "300 s", "retry_limit": 12}');
 
     await field('retry_limit').fill('7');

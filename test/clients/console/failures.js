@@ -247,7 +247,7 @@ run({
     assert.deepEqual([pauses.map((row) => row.messages), errors.map((row) => row.error)], [[2], ['429']]);
 
     await sql("SELECT queue_pause('calls', 'pop')");
-    assert.equal((await act({ kind: 'end-back-off', queue: 'calls', groups: [] }, 0)).state, 'done');
+    assert.equal((await act({ kind: 'end-back-off', queue: 'calls' }, 0)).state, 'done');
     assert.equal(await sql('SELECT paused FROM qlog_queues'), 'pop');
   },
 
@@ -256,7 +256,7 @@ run({
     await sql(`SELECT queue_back_off(lease_id, NULL, '1 h', '429', true) FROM queue_pop('calls', partition => 'banned');
       SELECT queue_pause('calls', partition => 'held')`);
     const blocked = () => sql("SELECT coalesce(string_agg(partition || ' ' || reason, ', '), 'none') FROM qlog_blocked_partitions");
-    assert.equal((await act({ kind: 'end-back-off', queue: 'calls', groups: [''] }, 0)).state, 'done');
+    assert.equal((await act({ kind: 'end-back-off', queue: 'calls' }, 0)).state, 'done');
     assert.equal(await blocked(), 'held pause');
 
     const page = await open('queue', { queue: 'calls' });

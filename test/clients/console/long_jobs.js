@@ -170,7 +170,7 @@ run({
 
     // A request without the option wakes a job, and its answers have no further field.
     const action = { kind: 'run', target: { filter: { queue, state: 'delayed' }, picked: [{ id: waiter.id, group: '' }] } };
-    assert.deepEqual(Object.keys((await at.api('preview', action)).answer), ['id', 'count', 'counted_at', 'sql']);
+    assert.deepEqual(Object.keys((await at.api('preview', action)).answer), ['id', 'count', 'counted_at', 'sql', 'warnings']);
     assert.equal((await at.act({ ...action, skip_unaffected: true }, 1)).touched, 0);
     const manager = await withRole('manager', 'manage');
     assert.deepEqual((await manager.api('preview', { ...action, skip_unaffected: true })).answer.unaffected, { waiting: null, due: 0 });

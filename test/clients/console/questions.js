@@ -261,7 +261,7 @@ run({
     await nack(await lease(2));
     await nack(due, '0');
     const rejection = { kind: 'reject', queue, id: ids[2], group: '' };
-    const correction = { kind: 'correct', queue, id: ids[2], state: 'retrying', payload: { format: 'json', text: '0' }, also: [] };
+    const correction = { kind: 'correct', queue, id: ids[2], payload: { format: 'json', text: '0' }, also: [] };
 
     await sql('CREATE ROLE watcher LOGIN IN ROLE pg_monitor');
     for (const option of ['user=watcher', '--read-only']) {

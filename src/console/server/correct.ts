@@ -1,0 +1,75 @@
+// Replaces a failed message by a new push. That has another id and goes to the end of its key, so it is refused where either matters.
+import type { Job } from '../common/answers';
+import type { Action, Payload } from '../common/requests';
+import { moreThanCounted } from './counted';
+import type { Transaction } from './database';
+import { flowsAmong, HEADERS_ANEW } from './members';
+import { countLater, rulesOf } from './order';
+import { Trouble } from './problem';
+import { Sql, sql } from './sql';
+
+type Correction = Extract<Action, { kind: 'correct' }>;
+
+export const payloadOf = ({ format, text }: Payload): Sql => (format === 'hex' ? sql`decode(${text}, 'hex')` : sql`${text}::json`);
+
+/** A job may fail its last attempt while the user types, so both states count. */
+export const failedCopies = ({ queue, id }: Correction): Sql => sql`queue = ${queue} AND state IN ('retrying', 'dead')\n  AND message_id = ${id}`;
+
+/**
+ * One push replaces the copies of all groups. The window has them all deleted first, which frees their dedup id.
+ * A duplicate must be an error, because dropping it would lose the message.
+ */
+export function correction({ qlog }: Transaction, action: Correction): Sql {
+  return sql`WITH failed AS (DELETE FROM ${qlog}.qlog_messages
+WHERE ${failedCopies(action)}
+RETURNING queue, consumer_group, partition, headers, dedup_id, expires_at)
+SELECT ${qlog}.queue_push(queue, ${payloadOf(action.payload)},
+  partition => partition, dedup_id => dedup_id, on_duplicate => 'error',
+  headers => ${HEADERS_ANEW},
+  delay => interval '0', ttl => extract(epoch FROM expiry - now()) * interval '1 s') AS pushed, groups
+FROM (SELECT *, array_agg(consumer_group) OVER () AS groups, min(expires_at) OVER () AS expiry FROM failed LIMIT 1) AS copy`;
+}
+
+export async function refuseHarmfulCorrection(tx: Transaction, action: Correction): Promise<void> {
+  const copies = failedCopies(action);
+  if ((await flowsAmong(tx, copies)).some((flow) => flow.on_failure !== null)) {
+    throw new Trouble({
+      kind: 'failed', title: 'A member of an open flow cannot be corrected', detail: 'The corrected message would be a new job, and the flow would count this one as lost.',
+      hint: 'Remove the cause of the failure and run this job as it is, or correct it after the flow has ended.',
+    });
+  }
+  const { isOrdered } = await rulesOf(tx, action.queue);
+  if (await countLater(tx, action.queue, sql`${copies} AND state = 'retrying' AND ${isOrdered}`, sql`state <> 'dead'`) > 0) {
+    throw new Trouble({
+      kind: 'failed', title: 'A correction would change the order of the key', detail: 'Later messages wait behind this one, and the corrected message would come after them.',
+      hint: 'If they may go first, make this message a dead letter, and correct that.',
+    });
+  }
+}
+
+/** A push reaches every group, and qlog cannot delete it for only some of them before it has committed. So the user must have agreed to each. */
+async function refuseOtherGroups(tx: Transaction, queue: string, agreed: string[]): Promise<void> {
+  const groups = await tx.rows<{ name: string }>(sql`SELECT consumer_group AS name FROM ${tx.qlog}.qlog_stat_consumer_groups WHERE queue = ${queue}`);
+  const other = groups.find(({ name }) => !agreed.includes(name));
+  if (other) {
+    throw new Trouble({
+      kind: 'failed', title: 'A group that did not fail would get the message too', detail: `It is the group "${other.name || 'default'}".`,
+      hint: 'Copy your payload, and open this dialog again, so that it names all groups.',
+    });
+  }
+}
+
+export async function correct(tx: Transaction, action: Correction, counted: number, job: Job): Promise<void> {
+  // The lock keeps the copies as the checks find them.
+  const locked = await tx.rows(sql`SELECT FROM ${tx.qlog}.qlog_messages WHERE ${failedCopies(action)} FOR UPDATE`);
+  if (locked.length === 0) return;
+  await refuseHarmfulCorrection(tx, action);
+  const statement = correction(tx, action);
+  job.sql += `${statement.shown()}\n`;
+  const [row] = await tx.rows<{ pushed: string; groups: string[] }>(statement);
+  if (!row) return;
+  await refuseOtherGroups(tx, action.queue, [...row.groups, ...action.also]);
+  if (row.groups.length > counted) throw moreThanCounted();
+  job.pushed = row.pushed;
+  job.touched = row.groups.length;
+}

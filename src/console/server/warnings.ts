@@ -1,0 +1,127 @@
+// Foresees what an action does beyond its messages: to flows, to the other jobs of a key, and through a ttl.
+// The dialog shows these warnings, and an action is not carried out with one that the user has not seen.
+import type { Warning } from '../common/answers';
+import type { Action } from '../common/requests';
+import type { Transaction } from './database';
+import { ofKey } from './key-actions';
+import type { KeyAction } from './key-actions';
+import { flowsAmong, headerOfFlow } from './members';
+import { mayRead } from './messages';
+import { countLater, rulesOf } from './order';
+import { Sql, sql } from './sql';
+
+type Timing = Extract<Action, { kind: 'run' | 'reschedule' }>;
+
+/** A warning about `n` messages, or none if there are none. */
+const about = (n: number, code: string, text: string): Warning[] => (n > 0 ? [{ code, text, messages: n }] : []);
+
+async function countWhere(tx: Transaction, where: Sql): Promise<number> {
+  return (await tx.row<{ count: number }>(sql`SELECT count(*) FROM ${tx.qlog}.qlog_messages WHERE ${where}`)).count;
+}
+
+const AFTER_FAILURE = {
+  stop: 'The flow then stops, which deletes all its other unfinished members, also running ones.',
+  hold: 'The flow is then held until someone steps in, and pushes no follow-up meanwhile.',
+  continue: 'The flow then finishes without that member.',
+};
+
+/** A member that is deleted or becomes a dead letter has failed. */
+async function ofFailedMembers(tx: Transaction, queue: string, where: Sql, fate: 'lost' | 'failed'): Promise<Warning[]> {
+  if (!tx.jobs) return [];
+  if (!await mayRead(tx, queue)) {
+    return [{ code: 'unreadable', text: 'This role may not read headers, so the console cannot tell whether this makes a member of a flow fail.' }];
+  }
+  return (await flowsAmong(tx, where)).flatMap(({ on_failure, members }) => about(members, `flow ${on_failure ?? 'unknown'}`, on_failure === null
+    ? `A member of a flow that has expired, or that this role may not see, will count as ${fate}. That may hold or stop the flow.`
+    : `A member of an open flow will count as ${fate}. ${AFTER_FAILURE[on_failure]}`));
+}
+
+/** A leased or paused message outlasts its ttl, but is dropped once it waits again. */
+async function ofExpired(tx: Transaction, where: Sql): Promise<Warning[]> {
+  return about(await countWhere(tx, sql`${where} AND expires_at <= now()`), 'expired', 'A message whose time to live is over will be dropped, and not run.');
+}
+
+/** Only qlog_health tells of the pause of a group whose jobs all wait. */
+async function ofBackOff(tx: Transaction, queue: string): Promise<Warning[]> {
+  const pauses = await tx.rows(sql`SELECT FROM ${tx.qlog}.qlog_health
+    WHERE queue = ${queue} AND finding IN ('back_off', 'long_back_off') AND strpos(detail, 'Pops wait for') > 0`);
+  return pauses.length === 0 ? [] : [{ code: 'back-off', text: 'A group of this queue backs off, and gets no job until that pause is over or you end it.' }];
+}
+
+async function ofRun(tx: Transaction, { target: { filter: { queue, state } } }: Timing, where: Sql): Promise<Warning[]> {
+  if (state === 'paused') return ofExpired(tx, where);
+  const { isKey } = await rulesOf(tx, queue);
+  const paused = await tx.rows<{ partition: string }>(sql`
+    SELECT DISTINCT partition FROM ${tx.qlog}.qlog_messages WHERE queue = ${queue} AND state = 'paused' AND ${isKey}`);
+  const held = paused.length === 0 ? 0 : await countWhere(tx, sql`${where} AND partition = ANY (${paused.map((row) => row.partition)}::text[])`);
+  return [
+    ...about(held, 'paused key', 'A message whose key is paused for its group does not run before the key is resumed.'),
+    ...state === 'retrying' ? await ofBackOff(tx, queue) : [],
+  ];
+}
+
+async function ofReschedule(tx: Transaction, action: Extract<Timing, { at: string }>, where: Sql): Promise<Warning[]> {
+  const { queue, state } = action.target.filter;
+  const at = sql`${action.at}::timestamptz`;
+  const { isOrdered, isNumbered, retention } = await rulesOf(tx, queue);
+
+  // A delayed push and a dead letter have no place in their key, so they hold up nothing, and retention leaves them.
+  const { placed, outlived } = await tx.row<{ placed: number; outlived: number }>(sql`
+    SELECT count(*) FILTER (WHERE ${isOrdered}) AS placed, count(*) FILTER (WHERE pushed_at + ${retention}::interval < ${at}) AS outlived
+    FROM ${tx.qlog}.qlog_messages WHERE ${where} AND state <> 'dead' AND "position" IS NOT NULL AND ${at} > now()`);
+  const followers = state === 'leased' && !isNumbered ? await countLater(tx, queue, sql`${where} AND ${isOrdered}`, sql`state = 'leased'`) : 0;
+  const flows = tx.jobs ? await flowsAmong(tx, where, at) : [];
+  return [
+    ...about(placed, 'order', state === 'ready'
+      ? 'A message with an ordered key is overtaken by the later ones, if no group has received it yet. Otherwise it holds them up until then.'
+      : 'A message with an ordered key holds up the later ones until then.'),
+    ...about(followers, 'followers', 'The later messages of the same key leave their lease too, and will be delivered again.'),
+    ...about(outlived, 'retention', 'The retention of the queue may remove a message before that time.'),
+    ...about(flows.reduce((sum, flow) => sum + flow.too_late, 0), 'deadline', 'A member of a flow will be deleted before that time, at the deadline of its flow.'),
+    ...state === 'leased' ? await ofExpired(tx, where) : [],
+  ];
+}
+
+async function ofPause(tx: Transaction, action: KeyAction): Promise<Warning[]> {
+  const { taken, expiring } = await tx.row<{ taken: number; expiring: number }>(sql`
+    SELECT count(*) FILTER (WHERE only_leased) AS taken, coalesce(sum(expiring), 0) AS expiring FROM (
+      SELECT every(state = 'leased') AS only_leased, count(expires_at) AS expiring FROM ${tx.qlog}.qlog_messages
+      WHERE ${ofKey(action)} AND state IN ('ready', 'retrying', 'paused', 'leased') GROUP BY consumer_group) AS groups`);
+  return [
+    ...about(taken, 'taken', 'No job of the key waits, so a running one is taken from its worker to hold the pause. It runs again after the resume.'),
+    ...about(expiring, 'ttl', 'A message with a time to live is dropped if that ends during the pause.'),
+  ];
+}
+
+/** An open flow that the role can see refuses a correction, so only the others are left to warn of. */
+async function ofCorrection(tx: Transaction, queue: string, where: Sql): Promise<Warning[]> {
+  const followUps = await countWhere(tx, sql`${where} AND ${headerOfFlow('qlog_after_flow')} IS NOT NULL`);
+  return [
+    ...await ofFailedMembers(tx, queue, where, 'lost'),
+    ...about(followUps, 'follow-up', 'A flow does not keep its results for the replacement of its follow-up, so they may be gone when that runs.'),
+  ];
+}
+
+/** `where` is the condition for the messages of an action that has any. */
+export async function foresee(tx: Transaction, action: Action, where: Sql): Promise<Warning[]> {
+  switch (action.kind) {
+    case 'delete':
+      return ofFailedMembers(tx, action.target.filter.queue, where, 'lost');
+    case 'purge':
+      return ofFailedMembers(tx, action.queue, where, 'lost');
+    case 'reject':
+      return ofFailedMembers(tx, action.queue, where, 'failed');
+    case 'correct':
+      return ofCorrection(tx, action.queue, where);
+    case 'run':
+      return ofRun(tx, action, where);
+    case 'reschedule':
+      return ofReschedule(tx, action, where);
+    case 'pause-key':
+      return ofPause(tx, action);
+    case 'resume-key':
+      return [...await ofExpired(tx, sql`${ofKey(action)} AND state = 'paused'`), ...await ofBackOff(tx, action.queue)];
+    default:
+      return [];
+  }
+}

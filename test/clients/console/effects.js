@@ -1,0 +1,469 @@
+// An action does exactly what its dialog says, or is refused. The database is the judge.
+'use strict';
+
+const assert = require('node:assert/strict');
+const { atEnd, becomes, button, confirm, fill, go, kill, link, open, panel, please, run, shows, sql, startConsole } = require('./support');
+
+const queue = 'jobs';
+const create = (options = {}) => sql('SELECT queue_create($1, $2::jsonb)', queue, JSON.stringify({ lease: '1 h', consumed_retention: '1 day', ...options }));
+const idOf = (payload) => sql("SELECT message_id FROM qlog_messages WHERE queue = 'jobs' AND payload::text = $1 LIMIT 1", String(payload));
+const nack = (group = '') => sql("SELECT queue_nack(lease_id, NULL, '10 min', 'declined') FROM queue_pop('jobs', 1, $1)", group);
+const pop = (group = '') => sql("SELECT payload FROM queue_pop('jobs', 99, $1, max_partitions => 9, auto_ack => true)", group);
+
+async function picture(page, name) {
+  if (process.env.QLOG_SCREENSHOTS) await page.screenshot({ path: `${process.env.QLOG_SCREENSHOTS}/${name.replace(/\W+/g, '-')}.png` });
+}
+
+/** The messages in their order, each with its group, payload, state, steps, ttl and header of a flow. A retry that need not wait is `due`. */
+const messages = () => sql(`
+  SELECT concat_ws(':', nullif(consumer_group, ''), payload, CASE WHEN state = 'retrying' AND visible_at <= now() THEN 'due' ELSE state END,
+    (SELECT string_agg(name, ':') FROM job_steps(queue, message_id, consumer_group)), CASE WHEN expires_at < now() + '30 min' THEN 'ttl' END,
+    CASE WHEN headers->>'qlog_flow' IS NOT NULL THEN 'member' END)
+  FROM qlog_messages WHERE queue = 'jobs' ORDER BY consumer_group, "position", payload::text`);
+
+/** Each situation pushes the jobs 1 and 2. The actions are taken on job 1 of the default group. */
+const SITUATIONS = {
+  'member of a flow': "SELECT flow_push_batch(flow_open('after', on_failure => 'stop'), 'jobs', '{1, 2}')",
+  'long job': `SELECT queue_push_batch('jobs', '{1, 2}'::text[]); COMMIT;
+    CREATE TEMP TABLE held AS SELECT * FROM queue_pop('jobs'); COMMIT;
+    SELECT job_step(lease_id, message_id, 'paid') FROM held; COMMIT;
+    SELECT queue_release(lease_id) FROM held; DROP TABLE held`,
+  'ordered key': "SELECT queue_push('jobs', n::text, 'ann') FROM generate_series(1, 2) AS n",
+  'ttl': "SELECT queue_push('jobs', n::text, ttl => '30 min') FROM generate_series(1, 2) AS n",
+  'two groups': "SELECT queue_subscribe('jobs', 'audit'); COMMIT; SELECT queue_push_batch('jobs', '{1, 2}'::text[])",
+};
+
+/** With `leased`, both jobs are in one lease. */
+const STATES = {
+  ready: () => undefined,
+  retrying: () => nack(),
+  leased: () => sql("SELECT FROM queue_pop('jobs', 2)"),
+  dead: () => kill(queue, 1, 'declined'),
+  finished: () => sql("SELECT job_ack(lease_id, message_id) FROM queue_pop('jobs')"),
+};
+
+const STOPS = /^1 message: A member of an open flow will count as (lost|failed)\. The flow then stops/;
+const BEYOND_TTL = { refusal: /cannot reschedule a message beyond its time to live/ };
+const correct = { says: /goes behind the messages that wait/, confirm: 'Run the corrected message' };
+
+/**
+ * For each action and state of job 1, what each situation leaves after the upkeep of flows. A cell may also have what the dialog must
+ * warn of, and else it must warn of nothing. After a refusal, all must be as before.
+ */
+const TABLE = [
+  ['Run now', 'retrying', { confirm: 'Run 1 message' }, {
+    'member of a flow': '1:due:member 2:ready:member',
+    'long job': '1:due:paid 2:ready',
+    'ordered key': '1:due 2:ready',
+    'ttl': '1:due:ttl 2:ready:ttl',
+    'two groups': '1:due 2:ready audit:1:ready audit:2:ready',
+  }],
+  ['Reschedule', 'ready', { confirm: 'Reschedule 1 message' }, {
+    'member of a flow': '2:ready:member 1:delayed:member',
+    'long job': '1:delayed:paid 2:ready',
+    'ordered key': ['2:ready 1:delayed', /is overtaken by the later ones, if no group has received it yet/],
+    'ttl': BEYOND_TTL,
+    'two groups': '1:delayed 2:ready audit:1:ready audit:2:ready',
+  }],
+  ['Reschedule', 'leased', { confirm: 'Reschedule 1 message' }, {
+    'member of a flow': '1:delayed:member 2:leased:member',
+    'long job': '1:delayed:paid 2:leased',
+    'ordered key': ['1:delayed 2:ready', /holds up the later ones until then\. \/ 1 message: .*leave their lease too/],
+    'ttl': BEYOND_TTL,
+    'two groups': '1:delayed 2:leased audit:1:ready audit:2:ready',
+  }],
+  ['Delete', 'retrying', { confirm: 'Delete 1 message' }, {
+    'member of a flow': ['', STOPS],
+    'long job': '2:ready',
+    'ordered key': '2:ready',
+    'ttl': '2:ready:ttl',
+    'two groups': '2:ready audit:1:ready audit:2:ready',
+  }],
+  ['Cancel job', 'leased', { confirm: 'Cancel 1 message' }, {
+    'member of a flow': ['', STOPS],
+    'long job': '2:leased',
+    'ordered key': '2:leased',
+    'ttl': '2:leased:ttl',
+    'two groups': '2:leased audit:1:ready audit:2:ready',
+  }],
+  ['Make a dead letter', 'retrying', { confirm: 'End its retries' }, {
+    'member of a flow': ['1:dead:member', STOPS],
+    'long job': '1:dead:paid 2:ready',
+    'ordered key': '1:dead 2:ready',
+    'ttl': '1:dead 2:ready:ttl',
+    'two groups': '1:dead 2:ready audit:1:ready audit:2:ready',
+  }],
+  ['Correct and run', 'retrying', correct, {
+    'member of a flow': { refusal: /A member of an open flow cannot be corrected/, atOnce: true },
+    'long job': ['2:ready 9:ready', /The steps would be repeated/],
+    'ordered key': { refusal: /A correction would change the order of the key/, atOnce: true },
+    'ttl': '2:ready:ttl 9:ready:ttl',
+    'two groups': ['2:ready 9:ready audit:1:ready audit:2:ready audit:9:ready', /Other groups would do this job twice/],
+  }],
+  ['Correct and run', 'dead', correct, {
+    'member of a flow': { refusal: /A member of an open flow cannot be corrected/, atOnce: true },
+    'ordered key': '2:ready 9:ready',
+    'ttl': '2:ready:ttl 9:ready',
+  }],
+  ['Redrive', 'dead', { says: /behind the messages that wait/, confirm: 'Redrive 1 message' }, {
+    'member of a flow': '2:ready:member 1:ready:member',
+    'long job': '2:ready 1:ready:paid',
+    'ordered key': '2:ready 1:ready',
+    'ttl': '2:ready:ttl 1:ready',
+    'two groups': '2:ready 1:ready audit:1:ready audit:2:ready',
+  }],
+  ['Run again', 'finished', { says: /no time to live, and is no member of a flow.*Every group gets the job/, confirm: 'Push it again' }, {
+    'member of a flow': '2:ready:member 1:ready',
+    'long job': '2:ready 1:ready',
+    'ordered key': '2:ready 1:ready',
+    'ttl': '2:ready:ttl 1:ready',
+  }],
+  ['Purge', 'leased', { says: /also running jobs/, confirm: /^Delete \d messages$/ }, {
+    'member of a flow': ['', /^2 messages: A member of an open flow will count as lost/],
+    'long job': '',
+    'two groups': '',
+  }],
+  ['End lease', 'leased', { view: 'queue', confirm: 'Give back 2 messages' }, {
+    'member of a flow': '1:ready:member 2:ready:member',
+    'long job': '1:ready:paid 2:ready',
+    'ordered key': '1:ready 2:ready',
+    'ttl': '1:ready:ttl 2:ready:ttl',
+    'two groups': '1:ready 2:ready audit:1:ready audit:2:ready',
+  }],
+];
+
+/** Lets the page forget what it has read, so that it offers nothing of the last case. That costs less than loading it again. */
+async function visit(page, view, params) {
+  await go(page, 'server');
+  await panel(page, 'Replication').waitFor();
+  await page.clock.fastForward(600_000);
+  await page.clock.setSystemTime(Date.now());
+  await go(page, view, params);
+}
+
+async function tryCell(page, [title, state, { view = 'message', says = /./, confirm: verb }], situation, cell) {
+  await sql('SELECT count(queue_drop(queue)) FROM qlog_queues');
+  await create();
+  for (const statements of SITUATIONS[situation].split('COMMIT;')) await sql(statements);
+  const id = await idOf(1);
+  await STATES[state]();
+  const before = await messages();
+
+  await visit(page, view, view === 'message' ? { queue, id } : { queue });
+  await button(page, title).first().click();
+  const dialog = page.getByRole('dialog');
+  const submit = button(dialog, verb);
+  if (title === 'Correct and run') {
+    await dialog.getByRole('textbox').fill('9');
+    if (situation === 'two groups') await dialog.getByLabel('Send it to them too').check();
+  }
+  if (cell.refusal) {
+    if (!cell.atOnce) await submit.click();
+    await shows(dialog.getByRole('alert'), cell.refusal);
+    await picture(page, `${title} ${state} ${situation}`);
+    if (cell.atOnce) assert(await dialog.locator('[type=submit]').isDisabled());
+    await page.keyboard.press('Escape');
+    return assert.equal(await messages(), before);
+  }
+
+  const [after, warning = ''] = [cell].flat();
+  await becomes(() => submit.isEnabled(), true);
+  await shows(dialog, says);
+  await shows(dialog.locator('.warning, [role=alert]'), warning);
+  if (warning) await picture(page, `${title} ${state} ${situation}`);
+  await confirm(page, verb, /^(?!.*Nothing was changed)/s);
+  await sql('CALL job_upkeep()');
+  await becomes(messages, after);
+}
+
+/** Previews an action as the page does. Its `confirm` accepts the warnings, and returns the job. */
+async function dialogOf({ api }, action) {
+  const { answer: shown } = await api('preview', action);
+  const codes = shown.warnings?.map(({ code }) => code);
+  async function carryOut() {
+    let { answer } = await api('start', { id: shown.id, action, count: shown.count, counted_at: shown.counted_at, previewed: true, accepted: codes });
+    while (['running', 'committing'].includes(answer.state)) ({ answer } = await api(`job?id=${shown.id}`));
+    return answer;
+  }
+  return { ...shown, codes, confirm: carryOut };
+}
+
+const only = (state, id, group = '') => ({ filter: { queue, state }, picked: [{ id, group }] });
+const inAnHour = () => new Date(Date.now() + 3_600_000).toISOString();
+
+/** Lets job 1 die in both groups, sends one letter back to all groups, and lets it die again. The group "audit" then has two letters. */
+async function dieTwice() {
+  await sql('SELECT count(queue_drop(queue)) FROM qlog_queues');
+  await create();
+  await sql("SELECT queue_subscribe('jobs', 'audit')");
+  await fill(queue, 1, 1);
+  for (const group of ['', 'audit']) await kill(queue, 1, 'down', group);
+  await sql("SELECT queue_redrive('jobs', only_group => false)");
+  for (const group of ['', 'audit']) await kill(queue, 1, 'down', group);
+  assert.equal(await messages(), '1:dead audit:1:dead audit:1:dead');
+}
+
+run({
+  async 'each action does what the table says'() {
+    const page = await open('server', {}, { clock: true });
+    for (const row of TABLE) {
+      for (const [situation, cell] of Object.entries(row[3])) {
+        await tryCell(page, row, situation, cell).catch((error) => { throw new Error(`${row[0]}, ${row[1]}, ${situation}: ${error.stack}`); });
+      }
+    }
+  },
+
+  async 'a correction is allowed where neither an order nor a flow is at stake, and keeps the other headers'(at) {
+    const correction = async (payload) => (await dialogOf(at, { kind: 'correct', queue, id: await idOf(payload), payload: { format: 'json', text: `${payload}0` }, also: [] })).confirm();
+    await create();
+    await fill(queue, 1, 1, 'alone');
+    await nack();
+    assert.equal((await correction(1)).touched, 1);
+    await sql("SELECT queue_set('jobs', 'partition_concurrency', '5')");
+    await fill(queue, 2, 2, 'alone');
+    await nack();
+    assert.equal((await correction(10)).touched, 1);
+    assert.equal(await pop(), '2 100');
+
+    const flow = await sql("SELECT flow FROM flow_open('after', on_failure => 'continue') AS flow, flow_push(flow, 'jobs', '3', headers => $1::json)", '{"n": 1.10, "odd": "\\u0000"}');
+    await kill(queue, 1, 'bad');
+    await sql('CALL job_upkeep()');
+    assert.equal(await sql('SELECT state FROM job_flows WHERE flow_id = $1', flow), 'finished');
+    assert.equal((await correction(3)).touched, 1);
+    assert.equal(await sql("SELECT payload, headers FROM queue_pop('jobs')"), '30|{"n": 1.10, "odd": "\\u0000"}');
+
+    await kill('after', 1, 'bad');
+    const id = await sql("SELECT message_id FROM qlog_messages WHERE queue = 'after'");
+    assert.deepEqual((await dialogOf(at, { kind: 'correct', queue: 'after', id, payload: { format: 'json', text: '1' }, also: [] })).codes, ['follow-up']);
+  },
+
+  async 'a correction outlasts the last attempt of its job, and an edit takes the last error and its SQL away'() {
+    await create({ retry_limit: 1 });
+    await fill(queue, 1, 1);
+    await nack();
+    const page = await open('message', { queue, id: await idOf(1) });
+    const dialog = page.getByRole('dialog');
+    await button(page, 'Correct and run').click();
+    await dialog.getByRole('textbox').fill('8');
+    await shows(dialog.getByLabel('SQL', { exact: true }), /'8'::json/);
+    await sql('UPDATE qlog_messages SET visible_at = now()');
+    const lease = await sql("SELECT lease_id::text FROM queue_pop('jobs')");
+    await button(dialog, 'Run the corrected message').click();
+    await shows(dialog, /Nothing was changed, because the job is running/);
+    assert.equal(await dialog.getByRole('textbox').inputValue(), '8');
+
+    await sql("SELECT queue_nack($1::bigint), queue_pause('jobs', 'push')", lease);
+    await becomes(messages, '1:dead');
+    await button(dialog, 'Count again').click();
+    await button(dialog, 'Run the corrected message').click();
+    await shows(dialog, /The queue is paused.*'8'::json.*ROLLBACK/);
+    await dialog.getByRole('textbox').press('Control+a');
+    await page.keyboard.type('99');
+    await shows(dialog, /^(?!.*(The queue is paused|ROLLBACK|'8')).*'99'::json/);
+    await sql("SELECT queue_resume('jobs')");
+    await confirm(page, 'Run the corrected message', /The corrected message was pushed/);
+    assert.equal(await messages(), '99:ready');
+  },
+
+  async 'the end of a back-off runs the refused job, and no other retry'() {
+    await create({ retry_limit: 1 });
+    await fill(queue, 1, 3);
+    for (let i = 0; i < 2; i++) await nack();
+    await sql("SELECT queue_back_off(lease_id, retry_after => '1 h', reason => 'declined') FROM queue_pop('jobs')");
+    const page = await open('message', { queue, id: await idOf(1) });
+    await button(page, 'Run now').click();
+    await shows(page.locator('.warning'), /A group of this queue backs off/);
+    await button(page, 'Go back').click();
+    await go(page, 'queue', { queue });
+    await button(page, 'End the back-off').click();
+    await shows(page.getByRole('dialog'), /The jobs that a service has refused, now 1, will be due at once/);
+    await picture(page, 'end the back-off');
+    assert.equal(await pop(), '');
+    await confirm(page, 'End the back-off', /was ended, and 1 job made due/);
+    assert.equal(await pop(), '3');
+    assert.equal(await messages(), '1:retrying 2:retrying');
+  },
+
+  async 'an option is shown as the server reads it, with its warning, before the commit'({ api, act }) {
+    await create();
+    await fill(queue, 1, 2);
+    const page = await open('options', { queue });
+    await page.getByLabel('retention', { exact: true }).fill('30');
+    await button(page, 'Save').click();
+    await shows(page.getByRole('dialog'), /retention the default 30 s.*Up to 2 unfinished.*PostgreSQL warns: interval for "retention" has no unit, and is taken as seconds/);
+    await picture(page, 'options');
+    assert.equal(await sql("SELECT options ? 'retention' FROM qlog_queues"), 'f');
+    await confirm(page, 'Change 1 option', /The options were changed/);
+    assert.equal(await sql("SELECT options->>'retention' FROM qlog_queues"), '30 s');
+
+    // A script that skips the preview gets the warning afterwards.
+    assert.match((await act({ kind: 'options', queue, changes: [{ name: 'lease', value: '5' }] }, 0)).warnings[0].text, /has no unit/);
+    assert.deepEqual((await api('preview', { kind: 'options', queue, changes: [{ name: 'lease', value: '5 s' }] })).answer.warnings, []);
+  },
+
+  async 'a warning that comes only with the action undoes it, until it is confirmed'() {
+    await create();
+    const page = await open('queue', { queue });
+    const dialog = page.getByRole('dialog');
+    await button(page, 'Push a message').click();
+    await dialog.getByRole('textbox', { name: 'Delay' }).fill('3000');
+    await shows(dialog, /'3000'/);
+    await button(dialog, 'Push').click();
+    await shows(dialog, /PostgreSQL warns: .*has no unit.*There is a new warning.*Nothing was changed/);
+    await picture(page, 'new warning');
+    assert.equal(await messages(), '');
+    await confirm(page, 'Push', /The message was pushed/);
+    assert.equal(await messages(), '{}:delayed');
+  },
+
+  async 'a key is paused and resumed with a warning of a running job, a ttl and a stale dialog'(at) {
+    const key = (kind) => dialogOf(at, { kind, queue, key: 'ann' });
+    await create();
+    await sql("SELECT queue_push('jobs', '1', 'ann')");
+    const stale = await key('pause-key');
+    await sql("SELECT FROM queue_pop('jobs')");
+    assert.deepEqual([stale.codes, (await stale.confirm()).warnings.map(({ code }) => code), await messages()], [[], ['taken'], '1:leased']);
+    assert.equal((await (await key('pause-key')).confirm()).touched, 1);
+    assert.equal(await messages(), '1:paused');
+
+    await sql("SELECT queue_push('jobs', '2', 'ann', delay => '1 h', ttl => '2 h')");
+    assert.deepEqual((await dialogOf(at, { kind: 'run', target: only('delayed', await idOf(2)) })).codes, ['paused key']);
+    await sql("UPDATE qlog_messages SET visible_at = now() WHERE state = 'delayed'");
+    await becomes(messages, '1:paused 2:ready');
+    assert.deepEqual((await key('pause-key')).codes, ['ttl']);
+    assert.equal((await (await key('resume-key')).confirm()).touched, 1);
+    assert.equal(await pop(), '1 2');
+
+    await sql("SELECT queue_push('jobs', '3', 'ann', ttl => '2 s')");
+    await sql("SELECT queue_pause('jobs', partition => 'ann')");
+    await becomes(async () => (await key('resume-key')).codes, ['expired']);
+    await (await key('resume-key')).confirm();
+    assert.equal(await pop(), '');
+  },
+
+  async 'a reschedule warns of retention and of the deadline of a flow, and a delete of flows that the role cannot see'(at) {
+    await create({ retention: '30 min' });
+    await sql("SELECT flow_push(flow_set(flow_open('after'), deadline => now() + '30 min'), 'jobs', '1')");
+    await nack();
+    const target = only('retrying', await idOf(1));
+    const soon = new Date(Date.now() + 60_000).toISOString();
+    assert.deepEqual((await dialogOf(at, { kind: 'reschedule', target, at: inAnHour() })).codes, ['retention', 'deadline']);
+    assert.deepEqual((await dialogOf(at, { kind: 'reschedule', target, at: soon })).codes, []);
+    assert.deepEqual((await dialogOf(at, { kind: 'delete', target: { filter: target.filter } })).codes, ['flow hold']);
+
+    await sql('CREATE ROLE operator LOGIN');
+    atEnd(() => sql('DROP OWNED BY operator; DROP ROLE operator'));
+    const limited = await startConsole(['user=operator']);
+    for (const [privilege, code] of [['manage', 'unreadable'], ['pop', 'flow unknown']]) {
+      await sql("SELECT queue_grant('jobs', 'operator', $1)", privilege);
+      assert.deepEqual((await dialogOf(limited, { kind: 'delete', target })).codes, [code]);
+    }
+  },
+
+  async 'a job that is dead twice in a group runs once there'(at) {
+    const filter = { queue, state: 'dead' };
+    for (const [actionOn, jobs, after] of [
+      [() => ({ kind: 'retry-failures', error: 'down' }), 2, '1:ready audit:1:ready'],
+      [() => ({ kind: 'redrive', target: { filter } }), 2, '1:ready audit:1:ready'],
+      [(id) => ({ kind: 'reschedule', target: only('dead', id, 'audit'), at: inAnHour() }), 1, '1:dead audit:1:delayed'],
+      [(id) => ({ kind: 'restart', queue, id, group: 'audit' }), 1, '1:dead audit:1:ready'],
+    ]) {
+      await dieTwice();
+      const dialog = await dialogOf(at, actionOn(await idOf(1)));
+      const { touched, problem } = await dialog.confirm();
+      assert.deepEqual([dialog.codes, dialog.count, problem, touched, await messages()], [['twins'], jobs, undefined, jobs, after]);
+    }
+  },
+
+  async 'a job that dies again after a seek has two times of death, and is retried for the later period'({ api }) {
+    const clock = () => sql(`SELECT to_char(clock_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.MS"Z"') FROM pg_sleep(0.01)`);
+    await create();
+    await fill(queue, 1, 1);
+    await kill(queue, 1, 'down');
+    const since = await clock();
+    await clock();
+    await sql("SELECT queue_seek('jobs', '', '', to_position => 0)");
+    await kill(queue, 1, 'down');
+    const { rows } = (await api('messages?queue=jobs&state=dead')).answer;
+    assert.deepEqual(rows.sort((a, b) => (a.place < b.place ? -1 : 1)).map((row) => row.died_at > since), [false, true]);
+    assert.deepEqual((await api(`message?queue=jobs&id=${rows[0].message_id}`)).answer.copies.map((copy) => copy.died_at > since).sort(), [false, true]);
+
+    const page = await open('failures', { since, error: 'down' });
+    await button(page, 'Retry all').click();
+    await shows(page.locator('.warning'), /runs once there, and its older dead letters are deleted/);
+    await picture(page, 'retry all');
+    await confirm(page, 'Retry 1 job', /1 job was retried/);
+    assert.equal(await messages(), '1:ready');
+  },
+
+  async 'a purge takes a counted message that has fallen due meanwhile, but no later push'(at) {
+    await create();
+    await fill(queue, 1, 1);
+    await sql("SELECT queue_push('jobs', '2', delay => '30 min')");
+    const dialog = await dialogOf(at, { kind: 'purge', queue });
+    await sql("SELECT queue_push('jobs', '3', delay => '30 min')");
+    await sql("UPDATE qlog_messages SET visible_at = clock_timestamp() + '50 ms' WHERE state = 'delayed'");
+    await becomes(messages, '1:ready 2:ready 3:ready');
+    assert.deepEqual([dialog.count, (await dialog.confirm()).touched, await messages()], [2, 2, '3:ready']);
+  },
+
+  async 'the delete of a job that one group has postponed says that the others keep it, and Back closes the dialog'() {
+    await create();
+    await sql("SELECT queue_subscribe('jobs', 'audit')");
+    await fill(queue, 1, 1);
+    await sql("SELECT queue_release(lease_id, delay => '1 h') FROM queue_pop('jobs')");
+    const page = await open('messages', { queue });
+    await link(page, /^Delayed/).click();
+    await shows(page.getByRole('group', { name: 'Actions' }), /All delayed messages/);
+    await button(page, 'Delete').click();
+    await page.getByRole('dialog').waitFor();
+    await page.goBack();
+    await page.getByRole('dialog').waitFor({ state: 'detached' });
+    await page.goForward();
+    await shows(page.getByRole('group', { name: 'Actions' }), /All delayed messages/);
+    await button(page, 'Delete').click();
+    await shows(page.getByRole('dialog'), /If only some groups have postponed it, the others keep it as it is/);
+    await confirm(page, 'Delete 1 message', /1 message was deleted/);
+    assert.equal(await messages(), 'audit:1:ready');
+  },
+
+  async 'a standby refuses each action'() {
+    await create();
+    await fill(queue, 1, 3, 'ann');
+    await kill(queue, 1, 'down');
+    const lease = await sql("SELECT lease_id::text FROM queue_pop('jobs')");
+    const [id, before] = [await idOf(1), await messages()];
+    await please('wait for the standby');
+    const standby = await startConsole([`port=${process.env.STANDBY_PORT}`]);
+    const [target, payload] = [only('dead', id), { format: 'json', text: '1' }];
+    for (const action of [
+      { kind: 'redrive', target }, { kind: 'delete', target: only('delayed', id) }, { kind: 'correct', queue, id, payload, also: [] },
+      { kind: 'reject', queue, id, group: '' }, { kind: 'retry-failures', error: 'down' }, { kind: 'purge', queue }, { kind: 'terminate', queue, lease },
+      { kind: 'release', queue, lease }, { kind: 'pause-key', queue, key: 'ann' }, { kind: 'resume-key', queue, key: 'ann' }, { kind: 'end-back-off', queue },
+    ]) {
+      const { state, problem } = await standby.act(action, 9);
+      assert.deepEqual([state, problem.title], ['failed', 'This server is a standby'], action.kind);
+    }
+    assert.equal((await standby.api('preview', { kind: 'end-back-off', queue })).answer.title, 'This server is a standby');
+    const page = await open('message', { queue, id }, { at: standby });
+    await shows(panel(page, 'State'), /cannot change it, because this server is a standby/);
+    await picture(page, 'standby');
+    assert.equal(await messages(), before);
+  },
+
+  async 'a dialog whose click has met a stopped database works again once that is back'() {
+    await create();
+    const page = await open('queue', { queue });
+    await button(page, 'Pause').click();
+    await becomes(() => button(page, 'Pause pops').isEnabled(), true);
+    await please('stop');
+    await Promise.all([page.waitForResponse('**/api/preview'), button(page, 'Pause pops').click()]);
+    await shows(page.getByRole('dialog'), /Nothing was changed.*Try again/);
+    await picture(page, 'stopped');
+    await please('start');
+    await becomes(() => button(page, 'Pause pops').isEnabled(), true);
+    await button(page, 'Pause pops').click();
+    await shows(page.getByRole('dialog'), /The pops were paused/);
+    assert.equal(await sql("SELECT paused FROM qlog_queues WHERE queue = 'jobs'"), 'pop');
+  },
+});

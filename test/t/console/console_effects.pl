@@ -1,0 +1,31 @@
+# What each action of the console does to flows, long jobs, ordered keys, leases, a ttl and several groups, in Chromium.
+# Needs: chromium-headless-shell
+# Needs from npm: pg@8 playwright-core@1.58
+# Needs the console
+
+use strict;
+use warnings;
+
+use QlogConsole;
+use QlogNode;
+use Test::More;
+
+QlogNode::without_upkeep();
+
+my $node = QlogNode->started('main', conf => [ 'fsync = off', 'max_connections = 60' ], init => { allows_streaming => 1 });
+my $standby = QlogNode->new('standby');
+
+$node->sql('create extension qlog_jobs');
+$node->backup('base');
+$standby->init_from_backup($node, 'base', has_streaming => 1);
+$standby->start;
+local $ENV{STANDBY_PORT} = $standby->port;
+
+browser_tests_ok(
+	$node, 'effects.js',
+	'wait for the standby' => sub { $node->wait_for_catchup($standby); },
+	'stop' => sub { $node->stop; },
+	'start' => sub { $node->start; });
+$_->stop foreach $standby, $node;
+
+done_testing();
