@@ -319,7 +319,7 @@ $node->restart;
 foreach my $replication (qw(wal none))
 {
 	$node->sql(qq{
-		select queue_create('poison', '{"replication": "$replication", "retry_limit": 2, "lease": "1 h"}'), queue_push('poison', '[0]');
+		select queue_create('poison', '{"replication": "$replication", "retry_limit": 2, "retry_delay": "0", "lease": "1 h"}'), queue_push('poison', '[0]');
 		select queue_nack(lease_id) from queue_pop('poison')});
 	foreach my $attempt (2, 3)
 	{
