@@ -58,6 +58,7 @@ last_tick_rests(const QlogListed *queue, QlogBacklogFilter filter, bool with_err
 
 	/* Scan the queue's unfinished messages, including what this transaction has done so far. */
 	filter.states = QLOG_ALL_STATES;
+	filter.high = PG_INT64_MAX - 1;
 	filter.horizon = qlog_stage_horizon(InvalidCommandId);
 	scan = qlog_backlog_begin(queue, &filter);
 	for (const QlogBacklogRow *row; (row = qlog_backlog_next(scan)) != NULL;)

@@ -109,6 +109,8 @@ foreach my $package (sort keys %command)
 	}
 	is($node->sql("select split_part(queue, ' ', 2), pushed from qlog_stat_queues where queue like '$package %' order by 1"),
 		"earlier|1\nlater|2\nnothing|1\npartition|1", "$package: an edited schedule pushes only later ticks");
+	is($node->sql("select count(message_id), min(state) from qlog_runner_ticks where queue like '$package %'"), '4|waiting',
+		"$package: qlog_runner_ticks finds their messages");
 }
 is($node->sql('set role stranger; select count(*) from qlog_ticks'), 0, 'another role does not see the ticks');
 is($node->sqlstate("set role stranger; insert into qlog_ticks values ('app', 'q', 's', now())"), '42501', 'and cannot hold them back');

@@ -21,6 +21,7 @@ sub tick
 $node->sql(q{create role app; create role reader; create role manager; create role stranger; create role watcher in role pg_monitor;
 	select queue_create('q'), queue_create('other'), queue_grant('q', 'app', 'push'), queue_grant('q', 'reader', 'pop'), queue_grant('q', 'manager', 'manage')});
 my $now = $node->sql('select ceil(extract(epoch from now()))');
+$node->sql(q{select queue_push('q', '0', partition => 'waiting') from generate_series(1, 3)});
 tick($_, $now) foreach qw(dead done running waiting);
 tick('older', $now - 86400);
 $node->sql(q{select queue_reject(lease_id, reason => 'bad') from queue_pop('q', partition => 'dead');
@@ -35,6 +36,9 @@ is($node->sql('set role app; select count(*), count(state), count(message_id) fr
 is($node->sql("set role stranger; $ticks"), '', 'a stranger sees nothing');
 is($node->sql(q{select count(*) from qlog_runner_ticks where queue = 'q' union all select count(*) from qlog_runner_ticks where queue = 'other'}),
 	"5\n0", 'a condition on the queue holds');
+
+$node->sql(q{select count(queue_push('q', '0')) from generate_series(1, 2000)});
+is($node->sql($ticks), $all, 'the ticks are found in a large backlog too');
 
 $node->sql(q{set role stranger; insert into qlog_ticks (queue, schedule, tick) select unnest(array['q', '', 'none', repeat('q', 70000)]), 'forged', now();
 	set role app; insert into qlog_ticks (queue, schedule, tick) values ('q', 'endless', 'infinity')});
