@@ -163,6 +163,12 @@ def million_keys_block() -> str:
     return f"{table(['`partition_idle`', *shown], rows)}\n\n{origin('million_keys')}"
 
 
+def gaps_block() -> str:
+    ratios = sorted(((statistics.median(runs), name) for name, runs in RESULTS["gaps"].items()), reverse=True)
+    rows = ([name, rounded(ratio)] for ratio, name in ratios if ratio > 3)
+    return f"{table(['work', 'CPU time vs. an indexed table'], rows)}\n\n{origin('gaps')}"
+
+
 def ceilings_block() -> str:
     shapes = RESULTS["sections"]
     job = next(iter(shapes.values()))
@@ -452,6 +458,8 @@ def main(directory: str) -> None:
         if "overhead" in RESULTS:
             texts["overhead"] = (f"Loading qlog adds up to {max(RESULTS['overhead'].values()):.1%} to the instructions of statements without queues. "
                                  + origin("overhead"))
+        if "gaps" in RESULTS:
+            texts["gaps"] = gaps_block()
         if "push" in SETUPS:
             texts.update(shape_blocks())
             pictures.update(shape_plots())

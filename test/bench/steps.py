@@ -6,7 +6,7 @@ from pathlib import Path
 
 from measure import LARGEST, NODE_PROGRAM, POOL, SECS, in_turns, install, psql
 
-# A rate of jobs that no run reaches, so that its backlog lasts.
+# A rate of jobs that no run should reach, so that its backlog lasts. A run that does is repeated with twice as many.
 MOST = {"nothing": 250000, "row": 15000, "empty steps": 3000, "steps with a row": 2000}
 
 
@@ -36,9 +36,12 @@ def clear(db: str) -> None:
 def steady(job: str, db: str = "awake") -> float:
     push(db, MOST[job] * (SECS + 2))
     rate = run(job, SECS, db)
-    assert int(psql("SELECT ready FROM qlog_stat_queues", db)) > 0, "the backlog has run out"
+    has_lasted = int(psql("SELECT ready FROM qlog_stat_queues", db)) > 0
     clear(db)
-    return rate
+    if has_lasted:
+        return rate
+    MOST[job] *= 2
+    return steady(job, db)
 
 
 def backfill(steps: int) -> float:

@@ -121,7 +121,10 @@ qlog_jobs_register(PG_FUNCTION_ARGS)
 
 	checked_require(queue, QLOG_PRIVILEGES, QLOG_PUSH);
 
-	/* The look-up takes a new snapshot, so a transaction with an older one might not see the row of that id. */
+	/*
+	 * The look-up takes a new snapshot, so a transaction with an older one might not see the row
+	 * of that id.
+	 */
 	ids = IsolationUsesXactSnapshot() ? NIL : qlog_jobs_local_ids(queue);
 	return ids != NIL ? Int32GetDatum(llast_int(ids)) : qlog_jobs_call("find_or_add_id", 1, &type, fcinfo->args).value;
 }
