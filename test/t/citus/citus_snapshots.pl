@@ -12,11 +12,16 @@ my $id = 0;
 
 $coordinator->sql(q{create table local_orders (tenant int, id bigint); select queue_create('jobs')});
 
-foreach my $table ('local_orders', 'orders')
+# Citus would send a join with a distributed table to a worker, together with the pop.
+$coordinator->sql(q{create function found_orders(wanted int) returns table (tenant int, id bigint) language plpgsql
+	as $$ begin return query select o.tenant::int, o.id::bigint from orders o where o.tenant = 7 and o.id = wanted; end $$});
+my %readers = (local_orders => 'local_orders', orders => 'found_orders(payload::text::int)');
+
+foreach my $table (sort keys %readers)
 {
 	foreach my $level ('read committed', 'repeatable read')
 	{
-		my $job = "select count(*) || ' ' || count(id) from queue_pop('jobs', wait => '5 s', auto_ack => true) left join $table on tenant = 7 and id = payload::text::int";
+		my $job = "select count(*) || ' ' || count(id) from queue_pop('jobs', wait => '5 s', auto_ack => true) left join $readers{$table} on tenant = 7 and id = payload::text::int";
 
 		$id++;
 		$worker->value("set default_transaction_isolation = '$level'");

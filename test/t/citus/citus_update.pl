@@ -36,7 +36,7 @@ is(prepares(), 1, 'naming the extension again mends that');
 
 install_old_release();
 is(prepares(), 0, 'the objects of 1.11 commit as they did');
-is($coordinator->script('begin; alter extension qlog update; commit'), '', 'the update runs');
+like($coordinator->script('begin; alter extension qlog update; commit'), qr/\A.*WARNING:  every dump of this database .*\n\z/, 'the update runs');
 is(prepares(), 1, 'it has made the setup');
 isnt($workers[0]->sql(q{select extversion from pg_extension where extname = 'qlog'}), '1.11', 'it has reached a worker');
 
