@@ -25,7 +25,7 @@
 #include "pg/base/view_node.h"
 #include "pg/view/view_scan.h"
 
-/* A look-up that may find many rows is taken to cost this share of the whole view. */
+/* A look-up that may find many rows is taken to find this share of the whole view, and to cost as much. */
 #define MANY_ROWS_SHARE 0.1
 
 /* A column by which the function of a view can look its rows up. */
@@ -162,10 +162,6 @@ plan_add_lookup(RelOptInfo *rel, const ViewKey *key, ParamPathInfo *join)
 	path->path.param_info = join;
 	path->path.rows = join == NULL ? rel->rows : join->ppi_rows;
 
-	/*
-	 * Nobody knows how many rows a queue has in such a view. A cheap guess would let a loop
-	 * replace a hash join that also compares other columns.
-	 */
 	path->path.total_cost = key->has_many_rows ? MANY_ROWS_SHARE * rel->tuples * cpu_tuple_cost : cpu_operator_cost;
 	path->flags = CUSTOMPATH_SUPPORT_PROJECTION;
 	path->custom_private = list_make1_int((int) (key - keys));
@@ -179,6 +175,23 @@ plan_member_is_key(PlannerInfo *root, RelOptInfo *rel, EquivalenceClass *class, 
 	(void) root;
 	(void) class;
 	return plan_is_column((Node *) member->em_expr, rel, key);
+}
+
+/* Does a join compare any other column than the key? */
+static bool
+plan_joins_other_column(PlannerInfo *root, const RelOptInfo *rel, const ViewKey *key)
+{
+	Bitmapset  *columns = NULL;
+
+	pull_varattnos((Node *) extract_actual_clauses(rel->joininfo, false), rel->relid, &columns);
+	for (int i = -1; (i = bms_next_member(rel->eclass_indexes, i)) >= 0;)
+	{
+		const EquivalenceClass *class = list_nth(root->eq_classes, i);
+
+		for (int k = 0; !class->ec_has_const && bms_num_members(class->ec_relids) > 1 && k < list_length(class->ec_members); k++)
+			pull_varattnos((Node *) list_nth_node(EquivalenceMember, class->ec_members, k)->em_expr, rel->relid, &columns);
+	}
+	return !bms_is_empty(bms_del_member(columns, key->column - FirstLowInvalidHeapAttributeNumber));
 }
 
 /* Offer a look-up for each join on the key. */
@@ -246,7 +259,7 @@ plan_add_paths(PlannerInfo *root, RelOptInfo *rel, Index index, RangeTblEntry *e
 	if (entry->rtekind != RTE_FUNCTION || (rel->baserestrictinfo == NIL && rel->joininfo == NIL && !rel->has_eclass_joins))
 		return;
 	symbol = plan_symbol(entry);
-	if (symbol == NULL || !bms_is_empty(rel->lateral_relids) || plan_needs_whole_row(rel))
+	if (symbol == NULL || IS_DUMMY_REL(rel) || !bms_is_empty(rel->lateral_relids) || plan_needs_whole_row(rel))
 		return;
 	for (const ViewKey *key = keys; key < keys + lengthof(keys); key++)
 	{
@@ -254,10 +267,19 @@ plan_add_paths(PlannerInfo *root, RelOptInfo *rel, Index index, RangeTblEntry *e
 			continue;
 		if (plan_values(root, rel, key, rel->baserestrictinfo) != NULL)
 		{
+			/*
+			 * Nobody knows how many rows a queue has in such a view. A low guess would let a loop
+			 * replace a hash join that compares the keys.
+			 */
+			if (key->has_many_rows)
+				rel->rows = Max(rel->rows, clamp_row_est(MANY_ROWS_SHARE * rel->tuples));
 			plan_add_lookup(rel, key, NULL);
 			return;
 		}
-		plan_add_joins(root, rel, key);
+
+		/* A loop would read all rows of a queue again for each of its keys. */
+		if (!key->has_many_rows || !plan_joins_other_column(root, rel, key))
+			plan_add_joins(root, rel, key);
 	}
 }
 

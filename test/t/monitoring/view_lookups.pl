@@ -118,6 +118,11 @@ like(plan_of("select * from $_ where queue = 'q1'"), qr/Custom Scan \(qlog view\
 like(plan_of('select * from few join qlog_stat_queues on queue = name'), qr/Nested Loop.*Custom Scan/s, 'a join looks its queues up');
 like(plan_of('select * from qlog_leases where lease_id = 1'), qr/Custom Scan/, 'a lease is looked up');
 like(plan_of('select * from many join qlog_stat_partitions on queue = name and partition = name'), qr/Hash Join/, 'a large join with many rows for each queue reads the view once');
+unlike(plan_of($_), qr/Nested Loop/, "no loop compares the keys: $_")
+  foreach "select * from qlog_messages left join qlog_blocked_partitions using (queue, partition) where queue = 'q1' and state = 'retrying'",
+  "select * from qlog_stat_partitions p where queue = 'q1' and not exists (select from qlog_blocked_partitions where queue = p.queue and partition = p.partition)",
+  "select * from qlog_queues join qlog_stat_partitions using (queue) left join qlog_blocked_partitions using (queue, partition) where queue like 'q1%'";
+like(plan_of('select * from (table few limit 2) f join qlog_stat_partitions on queue = name'), qr/Custom Scan/, 'a join on the queue alone looks its keys up');
 is($node->sql("select count(*) from qlog_leases where queue = 'q1'"), 300, 'all leases of both groups are listed');
 is($node->sql("select ordinality from qlog_stat_queues() with ordinality where queue = 'q2'"), 2, 'WITH ORDINALITY counts all rows');
 is($node->sql("select (s).queue from qlog_stat_queues() s where queue = 'q2' and s is distinct from null"), 'q2', 'the whole row can be used');
