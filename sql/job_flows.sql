@@ -54,6 +54,20 @@ SELECT flow_open('sums', on_failure => 'skip');
 SELECT flow_push(flow_open('sums'), 'parts', '1', headers => '[]');
 SELECT flow_push(flow_open('sums'), 'parts', '1', consumer_group => 'typo');
 
+-- A flow waits for the groups that its own transaction sees.
+BEGIN;
+SELECT queue_create('new groups'), queue_subscribe('new groups', 'g');
+SELECT f, flow_push(f, 'new groups', '1') AS m FROM flow_open('sums') AS f \gset
+SELECT consumer_group FROM flow_members(:'f') ORDER BY 1;
+SELECT queue_unsubscribe('new groups', '');
+SELECT f, flow_push(f, 'new groups', '1') AS m FROM flow_open('sums') AS f \gset
+SELECT consumer_group FROM flow_members(:'f') ORDER BY 1;
+ROLLBACK;
+BEGIN;
+SELECT queue_subscribe('parts', 'g'), queue_unsubscribe('parts', '');
+SELECT f, flow_push(f, 'parts', '1') AS m FROM flow_open('sums') AS f \gset
+SELECT consumer_group FROM flow_members(:'f') ORDER BY 1;
+ROLLBACK;
 -- A dead member holds its flow until it is redriven.
 SELECT f, flow_push(f, 'parts', '1') FROM flow_open('sums') AS f \gset
 SELECT queue_reject(lease_id, reason => 'no paper') FROM queue_pop('parts');

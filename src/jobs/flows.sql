@@ -344,7 +344,7 @@ BEGIN
     of_queue := use_queue(queue, 'push');
     own_id := register(of_queue);
 
-    -- A queue that is not committed lists no group yet, which stands for the default group.
+    -- In a queue without groups, a member waits for the default group.
     IF consumer_group IS NOT NULL THEN
         IF flow_push_batch.consumer_group <> ALL (
             SELECT coalesce(g.consumer_group, '')
@@ -353,7 +353,7 @@ BEGIN
             RAISE undefined_object USING
                 MESSAGE = format('consumer group "%s" of queue "%s" does not exist',
                                  consumer_group, queue),
-                HINT = 'Commit queue_subscribe() first.';
+                HINT = 'Create it with queue_subscribe().';
         END IF;
     END IF;
 

@@ -34,6 +34,7 @@
 #include "pg/shared/shmem.h"
 #include "pg/shared/upkeep_call.h"
 #include "pg/xact/job.h"
+#include "pg/xact/stage.h"
 
 #include "core/delivery/lease.h"
 
@@ -211,7 +212,55 @@ qlog_jobs_place(uint64 side, uint64 position)
 	return qlog_text_datum(parts, 2 * sizeof(uint64) + sizeof(uint32));
 }
 
-/* List the committed groups of one queue or, given NULL, of all queues that have dead letters. */
+/* Add a group without dead letters, unless the list has it. */
+static uint32
+jobs_add_group(JobsGroup *groups, uint32 n, QlogName name)
+{
+	for (uint32 i = 0; i < n; i++)
+	{
+		if (groups[i].name_len == name.len && memcmp(groups[i].name, name.text, name.len) == 0)
+			return n;
+	}
+	if (n == QC_GROUPS_MAX)
+		return n;
+	groups[n] = (JobsGroup) {.name_len = (uint16) name.len};
+	memcpy(groups[n].name, name.text, name.len);
+	return n + 1;
+}
+
+static bool
+jobs_has_dropped_group(uint64 queue, QlogName name)
+{
+	const QlogGroupChange *change = qlog_stage_find_group(queue, name);
+
+	return change != NULL && change->kind == QLOG_GROUP_DROPPED;
+}
+
+/* Turn the committed groups of a queue into those that this transaction sees, and return their number. */
+static uint32
+jobs_apply_own_changes(const QlogQueue *queue, JobsGroup *groups, uint32 committed)
+{
+	const QlogName default_group = {"", 0};
+	uint32		n = 0;
+
+	for (uint32 i = 0; i < committed; i++)
+	{
+		if (!jobs_has_dropped_group(queue->id, (QlogName) {groups[i].name, groups[i].name_len}))
+			groups[n++] = groups[i];
+	}
+	if (queue->own && !jobs_has_dropped_group(queue->id, default_group))
+		n = jobs_add_group(groups, n, default_group);
+	for (uint32 i = 0; i < qlog_stage.ngroups; i++)
+	{
+		QlogName	name = {qlog_stage.groups[i].name, qlog_stage.groups[i].name_len};
+
+		if (qlog_stage.groups[i].queue == queue->id && !jobs_has_dropped_group(queue->id, name))
+			n = jobs_add_group(groups, n, name);
+	}
+	return n;
+}
+
+/* List the groups of one queue or, given NULL, of all queues that have dead letters. */
 Datum
 qlog_jobs_groups(PG_FUNCTION_ARGS)
 {
@@ -247,6 +296,7 @@ qlog_jobs_groups(PG_FUNCTION_ARGS)
 			groups[n++].settled = side != NULL ? side->stable : 0;
 		}
 		qlog_unlock_state();
+		n = jobs_apply_own_changes(&seen, groups, n);
 		for (const JobsGroup *group = groups; group < groups + n; group++)
 		{
 			QlogRow		row = {0};
