@@ -93,6 +93,16 @@ class Suspects(Case):
     def test_numbered_suspect_stays_a_retry(self):
         self.check_suspect_stays_a_retry("", numbered=True)
 
+    def test_numbered_job_waits_for_its_retry(self):
+        self.new_queue(numbered=True)
+        self.sql("SELECT queue_reset(%s, 'retry_delay')", self.queue)
+        self.push([1], "fail")
+        with self.agent():
+            self.until(lambda: self.seen("call", attempt=3))
+        self.assertEqual((self.stat("dead"), self.seen("call", "attempt")[:3]), ((0,), [1, 2, 3]))
+        waits = "SELECT visible_at > pushed_at + '2 s' FROM qlog_messages WHERE queue = %s"
+        self.assertEqual(self.sql(waits, self.queue), [(True,)])
+
     def test_many_suspects_take_turns_with_other_jobs(self):
         self.push_to("", [1, 1, 1], 2.6)
         self.lose("", 3)()

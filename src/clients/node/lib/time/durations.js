@@ -12,7 +12,8 @@ const UNITS = [
 const TIMER_MAX_MS = 2 ** 31 - 1; // A longer one would fire at once.
 const NEAR_NOW_MS = 5 * 365 * 86400e3;
 
-const TIME_WITH_ZONE = /\d:\d\d(?::[\d.]+)?\s*(?:z|[+-]\d|[a-z]{3})/i;
+const TIME_WITH_ZONE =
+  /\d(?::\d\d(?::[\d.]+)?|t\d{4}[\d.]*)\s*(?:[ap]m\s*)?(?:z|[+-]\d|[a-z]{2}[a-z/])/i;
 
 // It matches a text in only one way, or a Retry-After header could keep a match busy for hours.
 const NUMBER = String.raw`(?:\d+(?:\.\d*)?|\.\d+)`;

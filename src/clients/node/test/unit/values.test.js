@@ -50,10 +50,11 @@ test('an unknown option is refused, with the name that was meant', () => {
 });
 
 test('a time needs its zone', () => {
-  for (const deliverAt of ['2030-01-05', '2030-01-05 10:00', '2030-01-05T10:00:00.5']) {
+  for (const deliverAt of ['2030-01-05', '2030-01-05 10:00 AM', '2030-01-05T10:00:00.5']) {
     assert.throws(() => sent('deliver_at', { deliverAt }), /time zone/);
   }
-  for (const deliverAt of [new Date(), '2030-01-05T10:00:00.5Z', '2030-01-05 10:00-05']) {
+  const named = ['20300105T100000Z', '2030-01-05 10:00 US/Eastern', '2030-01-05 10:00 AM EST'];
+  for (const deliverAt of [new Date(), '2030-01-05T10:00:00.5Z', '2030-01-05 10:00-05', ...named]) {
     assert.equal(sent('deliver_at', { deliverAt }), deliverAt);
   }
 });

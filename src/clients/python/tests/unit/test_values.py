@@ -15,6 +15,8 @@ class Values(unittest.TestCase):
         for time in datetime(2030, 1, 5, 10), date(2030, 1, 5), "2030-01-05 10:00":
             with self.subTest(time), self.assertRaisesRegex(ValueError, "time zone"):
                 sent_time(time)
+        for time in "20300105T100000Z", "2030-01-05 10:00 US/Eastern", "2030-01-05 10:00 AM EST":
+            self.assertEqual(sent_time(time), time)
 
     def test_a_key_needs_a_text_of_its_own(self):
         for key in object(), {"tenant": 1}, {"a", "b"}, frozenset(), float("nan"):
