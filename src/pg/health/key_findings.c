@@ -29,6 +29,7 @@ typedef struct Keys
 	uint64		partition;		/* the next step begins with this one ... */
 	uint64		position;		/* ... and its flights from here on */
 	uint64		paused;
+	uint64		paused_alone;	/* messages without a key, which hold no others */
 	uint64		refused;
 	int			nsamples;
 	Sample		samples[SAMPLES_MAX];	/* of the keys that have failed most often */
@@ -55,6 +56,22 @@ keys_note_refused(Keys *keys, const QcCursor *cursor)
 	}
 	sample->failures = failures;
 	qlog_locate(QC_AT(qlog_state, QcPartition, cursor->partition), first->position, 0, &hint, &sample->loc);
+}
+
+/* Count the paused messages of a cursor that they cannot hold. Returns false if the budget has ended. The caller holds the state lock. */
+static bool
+keys_note_keyless(Keys *keys, const QcCursor *cursor, int *budget)
+{
+	const QcFlight *flight = cursor->nholding > 0 ? qc_cursor_seek(qlog_state, cursor, keys->position) : NULL;
+
+	for (; flight != NULL; flight = QC_AT(qlog_state, QcFlight, flight->of_cursor.next))
+	{
+		keys->position = flight->position;
+		if (--*budget < 0)
+			return false;
+		keys->paused_alone += qc_flight_is_paused(flight);
+	}
+	return true;
 }
 
 /* Judge one cursor. Returns false if the budget has ended in the search for a paused flight. The caller holds the state lock. */
@@ -95,7 +112,7 @@ keys_step(Keys *keys, const QcGroup *group)
 		if (id != keys->partition)
 			keys->position = 0;
 		keys->partition = id;
-		if (!keys_note_cursor(keys, cursor, &budget))
+		if (qc_cursor_can_be_held(qlog_state, cursor) ? !keys_note_cursor(keys, cursor, &budget) : !keys_note_keyless(keys, cursor, &budget))
 			break;
 		keys->partition = id + 1;
 		keys->position = 0;
@@ -138,6 +155,26 @@ keys_oldest_age(const Health *health, const Keys *keys)
 	return oldest;
 }
 
+/* Add one finding for the paused keys and the paused messages without a key. */
+static void
+keys_report_paused(Health *health, const Keys *keys)
+{
+	const char *of_keys = "qlog_blocked_partitions lists the keys with the reason pause. A role that may manage the "
+		"queue can resume one by passing its name as the argument partition of queue_resume().";
+	const char *of_messages = "qlog_messages lists the messages with the state paused. To resume one, set its visible_at to now().";
+	const char *what = qlog_health_count(keys->paused, "key");
+	const char *hint = of_keys;
+
+	if (keys->paused_alone > 0)
+	{
+		const char *alone = psprintf("%s without a key", qlog_health_count(keys->paused_alone, "message"));
+
+		what = keys->paused > 0 ? psprintf("%s and of %s", what, alone) : alone;
+		hint = keys->paused > 0 ? psprintf("%s %s", of_keys, of_messages) : of_messages;
+	}
+	qlog_health_add(health, SEVERITY_INFO, "paused_keys", psprintf("The pops of %s are paused.", what), hint);
+}
+
 void
 qlog_health_judge_keys(Health *health, uint64 queue)
 {
@@ -152,9 +189,6 @@ qlog_health_judge_keys(Health *health, uint64 queue)
 								 qlog_health_count(keys.refused, "key"), qlog_health_duration(age)),
 						"The later jobs of such a key wait, so its backlog may grow. qlog_blocked_partitions lists the keys "
 						"with the reason back_off, and last_error in qlog_messages says why, to a role that may pop.");
-	if (keys.paused > 0)
-		qlog_health_add(health, SEVERITY_INFO, "paused_keys",
-						psprintf("The pops of %s are paused.", qlog_health_count(keys.paused, "key")),
-						"qlog_blocked_partitions lists the keys with the reason pause. A role that may manage the "
-						"queue can resume one by passing its name as the argument partition of queue_resume().");
+	if (keys.paused > 0 || keys.paused_alone > 0)
+		keys_report_paused(health, &keys);
 }

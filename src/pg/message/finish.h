@@ -38,8 +38,14 @@ extern bool qlog_finish_locked(const QlogQueue *queue, QlogName queue_name, Qlog
  */
 extern void qlog_finish_followers(const QlogQueue *queue, QlogName queue_name, const QlogFinish *request);
 
-/* At PRE_COMMIT, raise 55000 if the transaction acknowledges or rejects the message that this request pauses. */
-extern void qlog_finish_check_pause(const QlogFinish *request);
+/*
+ * At PRE_COMMIT, raise 55000 if the transaction would undo the pause of this request, with an answer, a purge or
+ * one of these seeks (seek_removals.h).
+ */
+extern void qlog_finish_check_pause(const QlogFinish *request, const List *seeks);
+
+/* Raise 22023: a message that was replaced while it is leased can hold no pause. */
+extern _Noreturn void qlog_finish_refuse_replaced_pause(void);
 
 /* Lock all unfinished copies of a committed message, and stage their requests for all groups. The current role is checked for each. */
 extern bool qlog_finish_by_id(const QlogQueue *queue, QlogName queue_name, const uint8 *id, int64 due);

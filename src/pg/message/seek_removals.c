@@ -47,9 +47,8 @@ seek_compare_scopes(const ListCell *a, const ListCell *b)
 	return (x->partition > y->partition) - (x->partition < y->partition);
 }
 
-/* Return the sorted scopes of the staged seeks. */
-static List *
-seek_list_scopes(void)
+List *
+qlog_seek_scopes(void)
 {
 	List	   *scopes = NIL;
 
@@ -159,10 +158,21 @@ seek_scope_covers(const SeekScope *outer, const SeekScope *inner)
 		(outer->partition == 0 || outer->partition == inner->partition);
 }
 
+bool
+qlog_seek_scopes_cover(const List *scopes, uint64 queue, uint64 group, uint64 partition)
+{
+	for (int i = 0; i < list_length(scopes); i++)
+	{
+		if (seek_scope_covers(list_nth(scopes, i), &(SeekScope) {queue, group, partition}))
+			return true;
+	}
+	return false;
+}
+
 void
 qlog_seek_removals_report(void)
 {
-	List	   *scopes = seek_list_scopes();
+	List	   *scopes = qlog_seek_scopes();
 	const SeekScope *counted = NULL;
 	uint64		total = 0;
 	ListCell   *cell;

@@ -10,6 +10,12 @@
 
 #include "postgres.h"
 
+#include "nodes/pg_list.h"
+
+/* Return the scopes of the staged seeks. The second function tells whether one of them ends a group's flights in a partition. */
+extern List *qlog_seek_scopes(void);
+extern bool qlog_seek_scopes_cover(const List *scopes, uint64 queue, uint64 group, uint64 partition);
+
 /*
  * At PRE_COMMIT, warn of such messages for each staged seek, and stage their count as a removal by purge.
  * Takes the state lock in short holds, shared.
