@@ -51,12 +51,10 @@ subtest 'a standby' => sub {
 
 subtest 'the hint' => sub {
 	my $hint = $node->sql(q{select hint from qlog_health where finding = 'back_off'});
-	my ($resume, $hurry) = $hint =~ /(queue_resume\(.*?\)).*(UPDATE .*)/;
+	my ($call) = $hint =~ /(queue_end_back_off\(.*?\))/;
 
-	$node->sql("set role manager; select $resume");
-	ok($node->poll_sql('select count(*) from done', 30), 'its first step lets the other jobs run');
-	$node->sql("set role popper; $hurry");
-	ok($node->poll_sql('select count(distinct n) from done', 50), 'its second step the refused ones');
+	is($node->sql("set role manager; select $call"), 20, 'its call finds the refused jobs');
+	ok($node->poll_sql('select count(distinct n) from done', 50), 'they run, and so do the others');
 	ok($node->poll_sql($findings, ''), 'and the findings end');
 };
 
@@ -64,8 +62,7 @@ subtest 'a deliberate pause' => sub {
 	$node->sql(q{select handler_drop('calls'); select count(queue_push('calls', to_json(n))) from generate_series(1, 50) n});
 	$node->sql($refuse);
 	$node->sql(q{select queue_pause('calls', 'pop')});
-	like($node->sql(q{select hint from qlog_health where finding = 'back_off'}), qr/at once, a role that may pop/,
-		'the hint does not end it');
+	unlike($node->sql(q{select hint from qlog_health where finding = 'back_off'}), qr/queue_resume/, 'the hint does not end it');
 	$node->sql(q{select queue_resume('calls')});
 };
 
@@ -79,6 +76,24 @@ subtest 'a crash' => sub {
 			q{select count(*), max(attempt), min(last_error) from qlog_messages
 			where state = 'retrying' and visible_at > now() + '30 min'}),
 		'40|0|HTTP 503', 'but not the wait of the refused messages');
+};
+
+subtest 'a batch of several keys' => sub {
+	my $pop = q{queue_pop('mixed', 9, max_partitions => 9)};
+	my $refuse_batch = qq{select queue_back_off(min(lease_id), null, '1 h') from $pop};
+
+	# Two keys are no outage, and three are one. queue_resume ends only the pause of the group.
+	foreach my $case ([ 2, 1, 0, 'its first refusal holds them' ], [ 2, 2, 2, 'its second does not' ], [ 3, 2, 0, 'except in an outage' ])
+	{
+		my ($keys, $refusals, $served, $what) = @$case;
+		my $push = qq{select count(queue_push('mixed', '1', 'key ' || n)) from generate_series(1, $keys) n};
+
+		$node->sql(qq{select queue_create('mixed', '{"partition_concurrency": 5}'); $push});
+		$node->sql(qq{select queue_end_back_off('mixed'); $refuse_batch}) foreach 1 .. $refusals;
+		$node->sql(qq{select queue_resume('mixed'); $push});
+		is($node->sql("select count(*) from $pop"), $served, $what);
+		$node->sql(q{select queue_drop('mixed')});
+	}
 };
 
 # Each queue has the keys a, b and c with three jobs each. The first job of a is refused, and the second of b is paused.
