@@ -39,7 +39,7 @@ async function checkLoop() {
   assert.ok(renewed instanceof Date);
   await sql.begin(async (transaction) => {
     await run(transaction, 'SET LOCAL qlog.job_transaction');
-    await call(transaction, 'queue_ack($1, ARRAY', job.lease_id, job.message_id);
+    await transaction`SELECT queue_ack(${job.lease_id})`;
   });
   assert.deepEqual(await cells(sql`SELECT state FROM qlog_messages WHERE queue = 'plain'`), []);
 }
