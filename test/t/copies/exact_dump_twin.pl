@@ -136,6 +136,14 @@ sub dump_under_load
 	my ($server, $name, $point, @options) = @_;
 	my $mark = -s $server->logfile;
 	my $fault = $name =~ /planted/ ? '-c qlog.debug_fault=cut=EIO' : '';
+
+	# Rows that were pruned before the standby's first feedback would let the stopped dump hold up the replay for good.
+	if ($server != $node)
+	{
+		$node->poll_sql('select count(*) > 0 from pg_stat_replication where backend_xmin is not null');
+		$node->wait_for_catchup($server, 'replay', $node->lsn('insert'));
+	}
+
 	my $dump = do
 	{
 		local $ENV{PGOPTIONS} = "-c qlog.debug_stop=$point $fault";
