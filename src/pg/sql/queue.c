@@ -64,7 +64,8 @@ queue_create(PG_FUNCTION_ARGS)
 	if (!if_not_exists)
 		ereport(ERROR,
 				(errcode(ERRCODE_DUPLICATE_OBJECT),
-				 errmsg("queue \"%.*s\" already exists", QLOG_NAME(name))));
+				 errmsg("queue \"%.*s\" already exists", QLOG_NAME(name)),
+				 errhint("Pass if_not_exists => true to keep the queue as it is.")));
 	if (options.set != 0 && qlog_queue_find(name, &queue))
 		qlog_options_warn_of_ignored(name, &options, &queue.options);
 	PG_RETURN_BOOL(false);
