@@ -160,7 +160,11 @@ sub hold_jobs
 
 sub wait_until_clients_give_up
 {
-	return $primary->wait_until(sub { QlogNetwork::connections('clients', $primary->name) == 0 }, 'the clients to give up their connections');
+	my @open;
+
+	eval { $primary->wait_until(sub { !(@open = QlogNetwork::connections('clients', $primary->name)) }) }
+	  or die "the clients have not given up these connections:\n", @open, $@;
+	return;
 }
 
 # ------------------------------------------------------------------------------------------------

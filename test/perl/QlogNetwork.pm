@@ -52,7 +52,7 @@ sub strand
 {
 	my ($from, $to) = @_;
 
-	foreach my $port (map { /:(\d+)\s/ } _connections($from, $to))
+	foreach my $port (map { /:(\d+)\s/ } connections($from, $to))
 	{
 		push @rules, [ 'from', address($from), 'sport', $port, 'blackhole' ], [ 'to', address($from), 'dport', $port, 'blackhole' ];
 		_run(qw(ip rule add), @$_) foreach @rules[ -2, -1 ];
@@ -66,14 +66,13 @@ sub heal
 	return;
 }
 
-# The number of a host's TCP connections to another, with those that are being closed but without those that are being opened.
-sub connections { return scalar(() = _connections(@_)) }
-
-sub _connections
+# A line for each of a host's TCP connections to another, with those that are being closed but without those that are being opened.
+# In scalar context, their number.
+sub connections
 {
 	my ($from, $to) = @_;
 
-	open(my $list, '-|', on($from), qw(ss -Htn state synchronized exclude time-wait dst), address($to)) or croak "ss: $!";
+	open(my $list, '-|', on($from), qw(ss -Htnop state synchronized exclude time-wait dst), address($to)) or croak "ss: $!";
 	my @lines = readline $list;
 	close $list or croak 'ss has failed';
 	return @lines;
