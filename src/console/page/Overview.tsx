@@ -4,7 +4,7 @@ import type { ReactElement } from 'react';
 import { SHORT_PAGE_ROWS } from '../common/answers';
 import type { Queue, QueueSample } from '../common/answers';
 import { useDialog } from './ActionDialog';
-import { useRead } from './api';
+import { useIsStandby, useRead } from './api';
 import { BackOff } from './BackOff';
 import { KeyButton, LeaseDialog } from './dialogs';
 import { Findings, useHealth } from './Findings';
@@ -92,6 +92,7 @@ function Keys({ queue: details }: { queue: Queue }): ReactElement {
   const popsArePaused = details.paused === 'pop' || details.paused === 'both';
   const link = (key: string, state?: string): ReactElement => <Go href={to('messages', { queue, state, key })}><Name name={key} empty="no key" /></Go>;
   const read = useRead('keys', { queue, skip_busiest: useSkip('busiest', SHORT_PAGE_ROWS), skip_blocked: useSkip('blocked', SHORT_PAGE_ROWS) });
+  const noneBlocked = useIsStandby() ? 'No key is known to be blocked. A standby does not see those that wait for a rate limit.' : 'No key is blocked.';
   return (
     <Loaded read={read}>{({ busiest, blocked }) => (
       <SimpleGrid cols={{ base: 1, md: 2 }}>
@@ -110,7 +111,7 @@ function Keys({ queue: details }: { queue: Queue }): ReactElement {
           <Pages name="busiest" total={busiest[0]?.total} rows={SHORT_PAGE_ROWS} />
         </Panel>
         <Panel title="Blocked keys" note={`${partOf(blocked.length, blocked[0]?.total ?? 0, 'key')} whose messages wait, although a pop finds none`}>
-          {blocked.length === 0 ? <Empty>No key is blocked.</Empty> : (
+          {blocked.length === 0 ? <Empty>{noneBlocked}</Empty> : (
             <Grid rows={blocked} columns={[
               { title: 'Key', cell: (row) => link(row.partition, { lease: 'leased', retry: 'retrying', delay: 'delayed', pause: popsArePaused ? undefined : 'paused' }[row.reason]) },
               groups.length > 1 && { title: 'Group', cell: (row) => <Name name={row.consumer_group} /> },
