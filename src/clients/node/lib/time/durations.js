@@ -14,6 +14,7 @@ const NEAR_NOW_MS = 5 * 365 * 86400e3;
 
 const TIME_WITH_ZONE =
   /\d(?::\d\d(?::[\d.]+)?|t\d{4}[\d.]*)\s*(?:[ap]m\s*)?(?:z|[+-]\d|[a-z]{2}[a-z/])/i;
+const SAME_IN_ANY_ZONE = /^now$|\d\s*(?:z|utc|gmt)$/i;
 
 // It matches a text in only one way, or a Retry-After header could keep a match busy for hours.
 const NUMBER = String.raw`(?:\d+(?:\.\d*)?|\.\d+)`;
@@ -141,7 +142,8 @@ function toInterval(name, value) {
  * @param {unknown} value
  */
 function toTime(name, value) {
-  if (typeof value !== 'string' || TIME_WITH_ZONE.test(value)) return value;
+  if (typeof value !== 'string') return value;
+  if (TIME_WITH_ZONE.test(value) || SAME_IN_ANY_ZONE.test(value)) return value;
   throw new TypeError(`${name} must be a Date, or a text with a time zone, not '${value}'`);
 }
 

@@ -49,6 +49,15 @@ test('an unknown option is refused, with the name that was meant', () => {
   }
 });
 
+test('a text without an hour may need no zone', () => {
+  for (const deliverAt of ['now', '2030-01-05 UTC', '2030-01-05Z']) {
+    assert.equal(sent('deliver_at', { deliverAt }), deliverAt);
+  }
+  for (const deliverAt of ['today', 'tomorrow']) {
+    assert.throws(() => sent('deliver_at', { deliverAt }), /time zone/);
+  }
+});
+
 test('a time needs its zone', () => {
   for (const deliverAt of ['2030-01-05', '2030-01-05 10:00 AM', '2030-01-05T10:00:00.5']) {
     assert.throws(() => sent('deliver_at', { deliverAt }), /time zone/);

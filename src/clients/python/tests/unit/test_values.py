@@ -18,6 +18,13 @@ class Values(unittest.TestCase):
         for time in "20300105T100000Z", "2030-01-05 10:00 US/Eastern", "2030-01-05 10:00 AM EST":
             self.assertEqual(sent_time(time), time)
 
+    def test_a_text_without_an_hour_may_need_no_zone(self):
+        for time in "now", "2030-01-05 UTC", "2030-01-05Z":
+            self.assertEqual(sent_time(time), time)
+        for time in "today", "tomorrow", "2030-01-05":
+            with self.subTest(time), self.assertRaisesRegex(ValueError, "time zone"):
+                sent_time(time)
+
     def test_a_key_needs_a_text_of_its_own(self):
         for key in object(), {"tenant": 1}, {"a", "b"}, frozenset(), float("nan"):
             with self.subTest(key), self.assertRaisesRegex(TypeError, "a partition or a dedup id"):
