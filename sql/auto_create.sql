@@ -36,6 +36,22 @@ SET ROLE pg_monitor;
 SELECT queue_declare('auto off', '{}');
 RESET ROLE;
 
+-- Everybody may call it, even where default privileges say otherwise. So it must be no way around a REVOKE of queue_create.
+CREATE ROLE regress_qlog_declarer;
+GRANT CREATE ON DATABASE :"DBNAME" TO regress_qlog_declarer;
+BEGIN;
+REVOKE EXECUTE ON FUNCTION queue_create(text, jsonb, boolean) FROM PUBLIC;
+SET ROLE regress_qlog_declarer;
+SELECT queue_declare('auto off', '{"rate_limit": 1}');
+SELECT queue_push(queue_declare('auto revoked', '{"rate_limit": 1}'), '1') IS NOT NULL AS pushed;
+ROLLBACK;
+SET ROLE regress_qlog_declarer;
+SELECT queue_declare('auto granted', '{"rate_limit": 1}');
+RESET ROLE;
+SELECT queue, options FROM qlog_queues WHERE queue IN ('auto off', 'auto revoked', 'auto granted') ORDER BY 1;
+DROP OWNED BY regress_qlog_declarer;
+DROP ROLE regress_qlog_declarer;
+
 -- Only a push makes a queue.
 SELECT outcome($$SELECT queue_pop('auto off')$$);
 SELECT outcome($$SELECT queue_peek('auto off')$$);

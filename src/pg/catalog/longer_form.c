@@ -15,10 +15,16 @@
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
 
+static bool
+longer_form_may_execute(Oid routine)
+{
+	return DatumGetBool(DirectFunctionCall2(has_function_privilege_id, ObjectIdGetDatum(routine), CStringGetTextDatum("EXECUTE")));
+}
+
 static void
 longer_form_check_execute(Form_pg_proc routine)
 {
-	if (!DatumGetBool(DirectFunctionCall2(has_function_privilege_id, ObjectIdGetDatum(routine->oid), CStringGetTextDatum("EXECUTE"))))
+	if (!longer_form_may_execute(routine->oid))
 		aclcheck_error(ACLCHECK_NO_PRIV, routine->prokind == PROKIND_PROCEDURE ? OBJECT_PROCEDURE : OBJECT_FUNCTION,
 					   NameStr(routine->proname));
 }
@@ -69,6 +75,17 @@ void
 qlog_longer_form_check_source(FunctionCallInfo fcinfo, const char *name)
 {
 	longer_form_check_signature(get_func_namespace(fcinfo->flinfo->fn_oid), name, NULL, 0);
+}
+
+bool
+qlog_longer_form_may_create_queue(FunctionCallInfo fcinfo)
+{
+	static const Oid types[] = {TEXTOID, JSONBOID, BOOLOID};
+	Oid			function = GetSysCacheOid3(PROCNAMEARGSNSP, Anum_pg_proc_oid, CStringGetDatum("queue_create"),
+										   PointerGetDatum(buildoidvector(types, lengthof(types))),
+										   ObjectIdGetDatum(get_func_namespace(fcinfo->flinfo->fn_oid)));
+
+	return OidIsValid(function) && longer_form_may_execute(function);
 }
 
 bool

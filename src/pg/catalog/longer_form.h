@@ -27,6 +27,9 @@ extern void qlog_longer_form_check_push(FunctionCallInfo fcinfo, const char *nam
 /* The same for the function of a released view, in a function of the same schema that shows what this view does. */
 extern void qlog_longer_form_check_source(FunctionCallInfo fcinfo, const char *name);
 
+/* May the current role execute queue_create? A function that everybody may call must not be a way around that. */
+extern bool qlog_longer_form_may_create_queue(FunctionCallInfo fcinfo);
+
 /*
  * May one of qlog's tables show what the released view `name` shows? `reader` needs SELECT on the view, and
  * `caller` EXECUTE on the function of that name. With `raise`, the answer no is the error 42501.

@@ -11,6 +11,7 @@
 #include "utils/builtins.h"
 
 #include "pg/catalog/acl.h"
+#include "pg/catalog/longer_form.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/namelock.h"
 #include "pg/catalog/options.h"
@@ -83,7 +84,7 @@ queue_declare(PG_FUNCTION_ARGS)
 	qlog_enter("queue_declare()");
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	name = qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
-	if (!PG_ARGISNULL(ARG_OPTIONS) && qlog_queue_would_be_created(name))
+	if (!PG_ARGISNULL(ARG_OPTIONS) && qlog_queue_would_be_created(name) && qlog_longer_form_may_create_queue(fcinfo))
 	{
 		QcOptions	options;
 
