@@ -68,9 +68,10 @@ typedef struct QlogPool
 	bool		stale;			/* its handlers must be loaded again */
 	bool		overflows;		/* the last load has found no room for some */
 	bool		has_jobs;		/* it seems to have qlog_jobs, and so needs no task flag to stay */
-	TimestampTz upkeep_at;		/* these three belong to upkeep_call.c, and begin as 0 */
+	TimestampTz upkeep_at;		/* these four belong to upkeep_call.c, and begin as 0 */
 	int			upkeep_watch;
 	TimestampTz upkeep_fails_since;
+	bool		upkeep_is_read_only;
 } QlogPool;
 
 typedef enum QlogRegistryState

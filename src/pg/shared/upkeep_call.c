@@ -153,7 +153,7 @@ qlog_upkeep_begin(TimestampTz now)
  * kind `watch` and of lower kinds bring the next run forward.
  */
 static TimestampTz
-upkeep_end(TimestampTz next, QlogUpkeepEvent watch, bool has_failed)
+upkeep_end(TimestampTz next, QlogUpkeepEvent watch, bool has_failed, bool is_read_only)
 {
 	TimestampTz now = GetCurrentTimestamp();
 	QlogPool   *pool;
@@ -162,6 +162,7 @@ upkeep_end(TimestampTz next, QlogUpkeepEvent watch, bool has_failed)
 	pool = qlog_pool_find(MyDatabaseId, InvalidOid);
 	next = pool->upkeep_at = Min(pool->upkeep_at, next);
 	pool->upkeep_watch = watch;
+	pool->upkeep_is_read_only = is_read_only;
 
 	/* An event during a run that has not found qlog_jobs may be the commit of its installation. */
 	pool->has_jobs = watch != QLOG_UPKEEP_ROWS || next != DT_NOEND;
@@ -176,13 +177,19 @@ upkeep_end(TimestampTz next, QlogUpkeepEvent watch, bool has_failed)
 TimestampTz
 qlog_upkeep_end(TimestampTz next, QlogUpkeepEvent watch)
 {
-	return upkeep_end(next, watch, false);
+	return upkeep_end(next, watch, false, false);
 }
 
 TimestampTz
 qlog_upkeep_fail(TimestampTz next)
 {
-	return upkeep_end(next, QLOG_UPKEEP_QUEUES, true);
+	return upkeep_end(next, QLOG_UPKEEP_QUEUES, true, false);
+}
+
+TimestampTz
+qlog_upkeep_skip(TimestampTz next, bool has_flows)
+{
+	return upkeep_end(next, QLOG_UPKEEP_QUEUES, has_flows, true);
 }
 
 void

@@ -44,6 +44,9 @@ extern TimestampTz qlog_upkeep_end(TimestampTz next, QlogUpkeepEvent watch);
 /* End it after an error, and plan another try. */
 extern TimestampTz qlog_upkeep_fail(TimestampTz next);
 
+/* End it undone, because the database is read-only, and plan another look. That is a failure only if flows wait for it. */
+extern TimestampTz qlog_upkeep_skip(TimestampTz next, bool has_flows);
+
 /*
  * Give up the upkeep of a database that takes no connections. If it takes one again, that session announces qlog_jobs. The
  * caller holds the state lock exclusively.

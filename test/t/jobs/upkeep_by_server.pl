@@ -147,6 +147,35 @@ subtest 'a database that allows no connections is left alone' => sub {
 	is($node->safe_psql('closed', $follow_ups), 1, 'until it is open again');
 };
 
+subtest 'a read-only database is left to the runners' => sub {
+	create_database('frozen');
+	my $writer = QlogWire->to($node, dbname => 'frozen');
+	my $gives = sub {
+		my ($query, $expected) = @_;
+		return $node->wait_until(sub { $writer->value($query) eq $expected }, "$expected from $query");
+	};
+	my $findings = "select count(*) from ($finding) f";
+
+	$writer->value(q{select count(*) from qlog_queues});
+	$node->sql('alter database frozen set default_transaction_read_only = on');
+	$node->poll_sql("$schedulers and datname = 'frozen'", 0);
+
+	my $offset = -s $node->logfile;
+	$writer->value(q{select queue_create('videos')});
+	ok($gives->('select qlog_upkeep_is_stopped()', 't'), 'they are told to take over');
+	is($writer->value($findings), 0, 'there is no finding without open flows');
+	$writer->value($_) foreach $open_flow, $ack;
+	$gives->($findings, 1);
+	like($node->safe_psql('frozen', $finding), qr/because the database is read-only\..*\|Reset default_transaction_read_only/, 'an open flow brings one');
+	unlike(slurp_file($node->logfile, $offset), qr/read-only transaction/, 'no error is logged');
+
+	$node->sql('alter database frozen reset default_transaction_read_only');
+	$node->poll_sql("$schedulers and datname = 'frozen'", 0);
+	$writer->value(q{select queue_drop('videos')});
+	is($writer->value($follow_ups), 1, 'the flow ends after the hint');
+	ok($gives->("select not qlog_upkeep_is_stopped() and ($findings) = 0", 't'), 'and the server has the upkeep again');
+};
+
 subtest 'an upkeep that fails is a finding' => sub {
 	$node->sql("create role former superuser; alter function _qlog_jobs.upkeep_step owner to former; alter role former nosuperuser; $open_flow");
 	ok($node->poll_sql("select detail ~ 'last try has failed' from ($finding) f"), 'the finding appears');
