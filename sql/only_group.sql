@@ -46,10 +46,10 @@ DEALLOCATE untyped;
 SELECT queue_drop('one'), queue_drop('one b');
 DROP FUNCTION taken;
 
--- The copy of a lone default group is part of the backlog that its successor gets.
+-- A successor that starts at the oldest message gets the copy of a lone default group.
 SELECT count(queue_push('handed over', '1'));
 SELECT queue_reject(lease_id) FROM queue_pop('handed over');
 SELECT queue_redrive('handed over');
-SELECT queue_subscribe('handed over', 'successor'), queue_unsubscribe('handed over', '');
+SELECT queue_subscribe('handed over', 'successor', 'oldest'), queue_unsubscribe('handed over', '');
 SELECT count(*) FILTER (WHERE position = 1) AS copies FROM queue_pop('handed over', 9, consumer_group => 'successor');
 SELECT queue_drop('handed over');
