@@ -31,7 +31,7 @@ PUSHES = ["INSERT", "push", "push with a key", "push with a delay", "push with a
 JOBS = ["job", "job with a row", "job with an outcome", "job with a step"]
 
 # A runner sends these by the clock or while it is idle, and not for a job.
-CHORES = re.compile(r"queue_wait|queue_renew|qlog_queues|qlog_messages|qlog_claim_deaths|pg_stat_activity|job_upkeep")
+CHORES = re.compile(r"queue_wait|queue_renew|qlog_queues|qlog_messages|qlog_claim_deaths|pg_stat_activity|pg_extension|upkeep")
 POP = re.compile(r"queue_pop|queue_next")
 
 
