@@ -175,6 +175,7 @@ frees_itself_ok('a crash without a snapshot', $expected);
 ok($node->log_contains(qr/could not take a snapshot.*No space left.*\Q$given_up\E/s, $mark), 'the space came back without a snapshot');
 
 # The worst moment for damage: the store is damaged, so the snapshot is the only good copy, and must stay.
+my $free_without_backlog = $node->sql('select disk_free from qlog_stat_log');
 make_backlog();
 my $key = $node->sql(q{select max(partition) from qlog_stat_partitions where queue = 'keys'});
 my $bytes = slurp_file($store);
@@ -192,8 +193,9 @@ is($node->sql('select * from qlog_verify(deep => true)'), '', 'the logs have no 
 # A push whose keys no checkpoint could store is refused, although its messages would fit.
 remove_tree(glob "$directory/store.damaged.*");
 drop();
-$node->poll_sql(q{select count(*) = 0 from qlog_disk_usage where bytes > 40e6 and kind <> 'checkpoint'});
-$node->poll_sql('select not pushes_refused from qlog_stat_log');
+
+# The space of a deleted file comes back only when the last process has closed it.
+$node->poll_sql("select disk_free > $free_without_backlog - 20 * $MB and not pushes_refused from qlog_stat_log");
 configure(disk_high_pct => 100);
 QlogSmallDisk::ballast('ballast', $node->sql('select disk_free from qlog_stat_log') - 12 * $MB);
 my $bulk = q{select count(queue_push('bulk', '0', 'k' || g)) from generate_series(1, 40000) g};
