@@ -85,8 +85,13 @@ const Filter = v.strictObject({
   reason: v.optional(v.string()),
 });
 
-/** The messages of a filter that follow the place `from`, or precede it. */
-export const Slice = v.strictObject({ ...Filter.entries, from: v.optional(v.pipe(v.string(), v.hexadecimal())), backwards: flag, all: flag });
+/**
+ * The messages of a filter that follow the place `from`, or precede it. However many dead letters there are, `all` asks for the times
+ * of their deaths, and `by_time` for the order of these times.
+ */
+export const Slice = v.strictObject({
+  ...Filter.entries, from: v.optional(v.pipe(v.string(), v.regex(/^t?[0-9a-fA-F]+$/, 'This is not the place of a message.'))), backwards: flag, all: flag, by_time: flag,
+});
 
 /** A row of qlog_messages. The group is null in a queue that has none. */
 const Picked = v.strictObject({ id, group: v.nullable(v.string()) });

@@ -126,12 +126,12 @@ function Pager({ page }: { page: Page }): ReactElement | null {
 }
 
 function DeadOrder({ byGroup }: { byGroup?: boolean }): ReactElement {
-  const [{ deaths }, change] = useParams();
+  const [{ order }, change] = useParams();
   if (!byGroup) return <> The newest come first.</>;
   return (
     <>
       {' '}They come group by group, each with its newest first.
-      {!deaths && <Button variant="subtle" size="compact-xs" onClick={() => change({ deaths: 'all', ...FIRST_PAGE })}>Sort all by time</Button>}
+      {!order && <Button variant="subtle" size="compact-xs" onClick={() => change({ order: 'time', deaths: 'all', ...FIRST_PAGE })}>Sort all by time</Button>}
     </>
   );
 }
@@ -140,8 +140,8 @@ const keyOf = (row: MessageRow): string => `${row.message_id} ${row.consumer_gro
 
 /** The selection lasts over refreshes and pages, and ends with the filter. */
 function List({ queue, filter }: { queue: Queue; filter: Filter }): ReactElement {
-  const [{ after, before, deaths }] = useParams();
-  const { read, search, stop } = usePage(filter, after, before, deaths && '1');
+  const [{ after, before, deaths, order }] = useParams();
+  const { read, search, stop } = usePage(filter, after, before, deaths && '1', order && '1');
   const [picked, setPicked] = useState(new Map<string, Picked>());
   const { state, id } = filter;
   const changes = mayChange(queue, state);

@@ -16,8 +16,10 @@ const once = (rows: MessageRow[]): MessageRow[] =>
   rows.filter((row, i) => row.state !== 'delayed' || row.message_id === null || rows.findIndex((other) => other.message_id === row.message_id) === i);
 
 /** The page follows the place `after`, or precedes the place `before`, which may be "end". */
-export function usePage(filter: Filter, after?: string, before?: string, all?: string): { read: Read<Page>; search?: Search; stop: () => void } {
-  const name = JSON.stringify([filter, after, before, all]);
+export function usePage(
+  filter: Filter, after?: string, before?: string, all?: string, byTime?: string,
+): { read: Read<Page>; search?: Search; stop: () => void } {
+  const name = JSON.stringify([filter, after, before, all, byTime]);
   const [search, setSearch] = useState<Search & { name: string }>();
   const stopped = useRef<{ name: string; after: number }>(undefined);
   const rearwards = before !== undefined;
@@ -33,7 +35,7 @@ export function usePage(filter: Filter, after?: string, before?: string, all?: s
     let unfinished: boolean;
     let byGroup: boolean | undefined;
     do {
-      const slice = await get('messages', { ...filter, from, backwards, all });
+      const slice = await get('messages', { ...filter, from, backwards, all, by_time: byTime });
       rows.push(...slice.rows);
       searched += slice.searched;
       byGroup = slice.by_group;

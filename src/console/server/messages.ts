@@ -17,6 +17,9 @@ const SAMPLED_LETTERS = 10_000;
 const MERGED_LETTERS = 50_000;
 const SHOWN_BYTES = 100_000;
 
+/** Marks the places of merged dead letters. A place has a meaning only in its own order, so the pages that follow it keep that order. */
+const TIMED = 't';
+
 /** Errors that differ only in a UUID or a long number count as one reason. Short numbers, such as a status of HTTP, tell reasons apart. */
 export const masked = (error: Sql): Sql => sql`regexp_replace(${error}, '[0-9a-f]{8}-[0-9a-f-]{27}|[0-9]{4,}', '#', 'g')`;
 const REASON = masked(sql`last_error`);
@@ -96,25 +99,27 @@ function byDeath({ qlog }: Transaction, filter: Filter): Sql {
 
 export async function list(tx: Transaction, slice: Slice): Promise<Rows> {
   const { qlog } = tx;
-  const byPlace = (): Promise<Rows> => listFrom(tx, sql`${qlog}.qlog_messages`, slice);
+  const isTimed = slice.from?.startsWith(TIMED);
+  const byPlace = (): Promise<Rows> => listFrom(tx, sql`${qlog}.qlog_messages`, isTimed ? { ...slice, from: undefined } : slice);
   if (slice.state !== 'dead' || slice.group !== undefined) return byPlace();
   const [size] = await tx.rows<{ dead: number; looks: boolean }>(sql`
     SELECT dead, ${looksIn(tx)} AS looks FROM ${qlog}.qlog_stat_queues JOIN ${qlog}.qlog_queues USING (queue)
     WHERE queue = ${slice.queue} AND (SELECT count(*) FROM ${qlog}.qlog_stat_consumer_groups WHERE queue = ${slice.queue}) > 1`);
-  if (!size) return byPlace();
-  const merges = size.looks && (size.dead <= MERGED_LETTERS || slice.all !== undefined);
-  return (merges ? await tx.unlessDenied(() => listFrom(tx, byDeath(tx, slice), slice)) : null) ?? { ...await byPlace(), by_group: true };
+  if (!size && !isTimed) return byPlace();
+  const merges = isTimed ?? (size !== undefined && size.looks && (size.dead <= MERGED_LETTERS || slice.by_time !== undefined));
+  return (merges ? await tx.unlessDenied(() => listFrom(tx, byDeath(tx, slice), slice, TIMED)) : null) ?? { ...await byPlace(), by_group: true };
 }
 
-async function listFrom(tx: Transaction, source: Sql, slice: Slice): Promise<Rows> {
+/** `mark` stands before each place, both in the request and in the answer. */
+async function listFrom(tx: Transaction, source: Sql, slice: Slice, mark = ''): Promise<Rows> {
   const { from, backwards } = slice;
-  const bounds = from === undefined ? [] : [sql`place ${backwards ? sql`<` : sql`>`} decode(${from}, 'hex')`];
+  const bounds = from === undefined ? [] : [sql`place ${backwards ? sql`<` : sql`>`} decode(${from.slice(mark.length)}, 'hex')`];
   const search = searching(slice);
   const limit = search.length > 0 ? SEARCHED : PAGE_ROWS + 1;
 
   // The last message that is searched comes back in any case, because the next request begins there.
   const found = await tx.rows<MessageRow & Letter & { n: number; matches: boolean | null }>(sql`
-    SELECT n, matches, encode(place, 'hex') AS place, message_id, consumer_group, partition, "position", state, attempt, pushed_at, visible_at,
+    SELECT n, matches, ${mark}::text || encode(place, 'hex') AS place, message_id, consumer_group, partition, "position", state, attempt, pushed_at, visible_at,
       left(last_error, 300) AS last_error, coalesce(left(payload::text, 300), '\\x' || encode(substr(payload_bytes, 1, 100), 'hex')) AS excerpt
     FROM (SELECT *, row_number() OVER () AS n, ${all(search)} AS matches FROM (
       SELECT place, message_id, consumer_group, partition, "position", state, attempt, pushed_at, visible_at, last_error, payload, payload_bytes

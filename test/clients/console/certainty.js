@@ -242,16 +242,31 @@ run({
     const page = await open('messages', { queue: 'jobs', state: 'dead' });
     await shows(page.locator('.excerpt'), /^121 third \/ 120 second \/ .* 72 second$/);
     await shows(panel(page, 'Messages'), /The newest come first/);
-    for (const [to, wanted] of [['Next', /^71 second .* 22 second$/], ['Next', /^21 second .* 1 second \/ 120 first .* 92 first$/], ['Previous', /^71 second /], ['Last', / 1 first$/]]) {
+    const second = /^71 second .* 22 second$/;
+    for (const [to, wanted] of [
+      ['Next', second], ['Next', /^21 second .* 1 second \/ 120 first .* 92 first$/], ['Previous', /^71 second /], ['Last', / 1 first$/],
+      ['First', /^121 third /], ['Next', second],
+    ]) {
       await button(page, to).click();
       await shows(page.locator('.excerpt'), wanted);
     }
 
     await sql("SELECT count(*) FROM queue_push_batch('jobs', array_fill('0'::text, '{50000}'))");
     for (let i = 0; i < 5; i++) await kill('jobs', 10000, 'many');
+    await button(page, 'Refresh now').click();
+    await becomes(() => button(page, 'Show when').count(), 50);
+    await shows(page.locator('.excerpt'), second);
+
     await go(page, 'messages', { queue: 'jobs', state: 'dead' });
     await button(page, 'Refresh now').click();
     await shows(panel(page, 'Messages'), /They come group by group/);
+    await button(page, 'Next').click();
+    await becomes(() => button(page, 'Previous').isEnabled(), true);
+    const letters = () => excerpts(page).evaluateAll((links) => links.map((each) => each.href));
+    const withoutTimes = await letters();
+    await button(page, 'Show when').first().click();
+    await becomes(() => panel(page, 'Messages').locator('td:last-child time').count(), 50);
+    assert.deepEqual(await letters(), withoutTimes);
     await button(page, 'Sort all by time').click();
     await shows(panel(page, 'Messages'), /The newest come first.* Died 0 many/);
   },
