@@ -37,12 +37,13 @@ export async function addDeaths(tx: Transaction, queue: string, rows: Letter[], 
   const times = byKey(deaths ?? []);
 
   // The view lists a group's letters in the order of their places. A page may have only some of those with one key.
+  // In a list that merges several groups, a row's place has a time before it.
   const repeated = [...times.values()].flatMap((list) => list[1]?.message_id ?? []);
   const twins = byKey(repeated.length === 0 ? [] : await tx.rows<Letter>(sql`
     SELECT message_id, "position", consumer_group, encode(place, 'hex') AS place FROM ${qlog}.qlog_messages AS m
     WHERE queue = ${queue} AND state = 'dead' AND message_id = ANY (${repeated}::uuid[]) ORDER BY m.place`));
   for (const row of letters) {
-    const index = twins.get(keyOf(row))?.findIndex(({ place }) => place === row.place) ?? 0;
+    const index = twins.get(keyOf(row))?.findIndex(({ place }) => row.place.endsWith(place)) ?? 0;
     row.died_at = times.get(keyOf(row))?.[index]?.died_at ?? null;
   }
 }

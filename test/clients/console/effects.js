@@ -388,6 +388,11 @@ run({
     assert.deepEqual(rows.sort((a, b) => (a.place < b.place ? -1 : 1)).map((row) => row.died_at > since), [false, true]);
     assert.deepEqual((await api(`message?queue=jobs&id=${rows[0].message_id}`)).answer.copies.map((copy) => copy.died_at > since).sort(), [false, true]);
 
+    await sql("SELECT queue_subscribe('jobs', 'audit')");
+    const merged = (await api('messages?queue=jobs&state=dead')).answer.rows;
+    assert.deepEqual(merged.map((row) => row.died_at > since), [false, true]);
+    await sql("SELECT queue_unsubscribe('jobs', 'audit')");
+
     const page = await open('failures', { since, error: 'down' });
     await button(page, 'Retry all').click();
     await shows(page.locator('.warning'), /runs once there, and its older dead letters are deleted/);
