@@ -142,7 +142,11 @@ export function CorrectDialog({ queue: { queue, groups }, id, state, copies, con
   const [payload, setPayload] = useState<Payload>({
     format: content.format, text: content.format === 'json' ? indented(content.text) : content.text.replace(/..(?!$)/g, '$& '),
   });
-  const also = groups.map((group) => group.consumer_group).filter((name) => !copies.some((copy) => (copy.state === 'dead' || copy.state === 'retrying') && copy.consumer_group === name));
+  const failed = copies.filter((copy) => copy.state === 'dead' || copy.state === 'retrying');
+  const also = groups.map((group) => group.consumer_group).filter((name) => !failed.some((copy) => copy.consumer_group === name));
+  const states = failed.map((copy, i) => <span key={i}>{i > 0 && ' and '}{copy.state} in the group <b><Name name={copy.consumer_group} /></b></span>);
+  const lifetime = failed.some((copy) => copy.state === 'dead') ? 'It has no time to live in any group, because the job has died.'
+    : 'It also keeps the end of its time to live, unless the job has died by then.';
   const [agreed, setAgreed] = useState(also.length === 0);
   const hasSteps = useRead('timelines', { queue, id }).data?.some((job) => job.steps > 0);
   return (
@@ -152,7 +156,8 @@ export function CorrectDialog({ queue: { queue, groups }, id, state, copies, con
       effect={(n) => (
         <>
           <b>{plural(n, 'failed message')}</b> will be replaced by this one, which gets a new id and goes behind the messages that wait.
-          It keeps the key, the headers, the dedup id and, unless it has died, the end of its time to live.
+          {groups.length > 1 && <> The job is {states}.</>}
+          {' '}The new message keeps the key, the headers and the dedup id. {lifetime}
         </>
       )}>
       {error !== null && <Text size="sm" lineClamp={4} className="alarming mono prose">{error}</Text>}

@@ -18,6 +18,7 @@ export const failedCopies = ({ queue, id }: Correction): Sql => sql`queue = ${qu
 /**
  * One push replaces the copies of all groups. The window has them all deleted first, which frees their dedup id.
  * A duplicate must be an error, because dropping it would lose the message.
+ * A copy that has died has no ttl, and must not get that of another group's copy.
  */
 export function correction({ qlog }: Transaction, action: Correction): Sql {
   return sql`WITH failed AS (DELETE FROM ${qlog}.qlog_messages
@@ -27,7 +28,8 @@ SELECT ${qlog}.queue_push(queue, ${payloadOf(action.payload)},
   partition => partition, dedup_id => dedup_id, on_duplicate => 'error',
   headers => ${HEADERS_ANEW},
   delay => interval '0', ttl => extract(epoch FROM expiry - now()) * interval '1 s') AS pushed, groups
-FROM (SELECT *, array_agg(consumer_group) OVER () AS groups, min(expires_at) OVER () AS expiry FROM failed LIMIT 1) AS copy`;
+FROM (SELECT *, array_agg(consumer_group) OVER () AS groups,
+  CASE WHEN bool_and(expires_at IS NOT NULL) OVER () THEN min(expires_at) OVER () END AS expiry FROM failed LIMIT 1) AS copy`;
 }
 
 export async function refuseHarmfulCorrection(tx: Transaction, action: Correction): Promise<void> {

@@ -237,6 +237,22 @@ run({
     assert.deepEqual((await dialogOf(at, { kind: 'correct', queue: 'after', id, payload: { format: 'json', text: '1' }, also: [] })).codes, ['follow-up']);
   },
 
+  async 'the correction of a job that is dead in one group and retrying in another names both, and has no ttl'() {
+    await create();
+    await sql("SELECT queue_subscribe('jobs', 'audit')");
+    const id = await sql("SELECT queue_push('jobs', '1', ttl => '30 min')");
+    await kill(queue, 1, 'declined');
+    await nack('audit');
+    assert.equal(await messages(), '1:dead audit:1:retrying:ttl');
+    const page = await open('message', { queue, id });
+    const dialog = page.getByRole('dialog');
+    await button(page, 'Correct and run').first().click();
+    await dialog.getByRole('textbox').fill('9');
+    await shows(dialog, /2 failed messages will be replaced.* dead in the group default and retrying in the group audit\..* no time to live in any group.*'9'::json/);
+    await confirm(page, 'Run the corrected message', /The corrected message was pushed/);
+    assert.equal(await messages(), '9:ready audit:9:ready');
+  },
+
   async 'a correction outlasts the last attempt of its job, and an edit takes the last error and its SQL away'() {
     await create({ retry_limit: 1 });
     await fill(queue, 1, 1);
