@@ -154,6 +154,16 @@ run({
     assert.equal(await sql('SELECT partition, reason FROM qlog_blocked_partitions ORDER BY 1'), 'banned|pause well|pause');
   },
 
+  async 'a key whose retry waits only for the back-off of its group is not listed as refused'({ api }) {
+    for (const key of ['banned', 'flaky', null]) await fill('calls', 1, 2, key);
+    await sql("SELECT queue_nack(lease_id, NULL, '1 h', 'bug') FROM queue_pop('calls', partition => 'flaky')");
+    await sql("SELECT queue_back_off(lease_id, NULL, '1 h', '429', true) FROM queue_pop('calls', partition => 'banned')");
+    await sql("SELECT queue_back_off(lease_id, retry_after => '1 h', reason => '503') FROM queue_pop('calls')");
+    await sql("UPDATE qlog_messages SET visible_at = now() WHERE partition = 'flaky' AND state = 'retrying'");
+    await becomes(() => sql("SELECT reason FROM qlog_blocked_partitions WHERE partition = 'flaky'"), 'back_off');
+    assert.deepEqual((await api('held-keys?queue=calls')).answer.map((row) => [row.partition, row.cause, row.error]), [['banned', 'refused', '429']]);
+  },
+
   async 'the end of a back-off takes its panel away, and tells of a missing worker'(at) {
     await fill('calls', 1, 3);
     await sql("SELECT queue_back_off(lease_id, retry_after => '1 h', reason => '503') FROM queue_pop('calls')");
