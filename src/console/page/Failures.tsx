@@ -119,6 +119,7 @@ function ErrorFilter({ given = '' }: { given?: string }): ReactElement {
 
 function Errors({ since, text }: { since: string; text?: string }): ReactElement {
   const read = useReadOnRequest('failures', { since: timeOf(since), text, skip: useSkip('page') });
+  const unread = `This role may not read these errors${text ? ', so the filter has not searched them' : ''}.`;
   return (
     <Loaded read={read} height={200}>{({ groups, letters, total }) => {
       return (
@@ -129,7 +130,7 @@ function Errors({ since, text }: { since: string; text?: string }): ReactElement
               { title: 'Jobs', is: ['number'], cell: (row) => <b>{count(row.letters)}</b> },
               { title: 'Error', is: ['filling'], cell: (row) => (
                 <>
-                  {row.error === null ? <span className="faint">This role may not read these errors.</span> : (
+                  {row.error === null ? <span className="faint">{unread}</span> : (
                     <Text size="sm" lineClamp={3}>
                       <Go href={to('failures', { since, error: row.error })}><ErrorText error={row.error} /></Go>
                     </Text>

@@ -36,6 +36,13 @@ function lettersSince({ qlog }: Transaction, since: string | undefined): Sql {
   return sql`${qlog}.qlog_dead_letters WHERE ${since === undefined ? sql`true` : sql`died_at >= ${since}`}`;
 }
 
+/** The condition that the error may have the text, as it is stored or as it is shown. One that the role may not read is not ruled out. */
+function mayContain(text: string): Sql {
+  const within = (error: Sql): Sql => sql`strpos(lower(${error}), lower(${text})) > 0`;
+  const asShown = text.includes('#') ? sql` OR ${within(errorOf(sql`reason`))}` : sql``;
+  return sql`(reason IS NULL OR ${within(sql`split_part(reason, chr(10), 1)`)}${asShown})`;
+}
+
 /** The errors that the role may not read form one group, whose error is null. It comes first, so no limit hides it. `text` is a part of the error. */
 export async function failures(tx: Transaction, since?: string, text?: string, skip?: string): Promise<Failures> {
   await tx.widenMemory();
@@ -47,7 +54,7 @@ export async function failures(tx: Transaction, since?: string, text?: string, s
       SELECT *, row_number() OVER (PARTITION BY error ORDER BY letters DESC, queue) AS rank FROM (
         SELECT ${errorOf(sql`reason`)} COLLATE "C" AS error, queue COLLATE "C", count(*) AS letters,
           min(died_at) AS first_at, max(died_at) AS last_at
-        FROM ${lettersSince(tx, since)} ${text === undefined ? sql`` : sql`AND strpos(lower(split_part(reason, chr(10), 1)), lower(${text})) > 0`}
+        FROM ${lettersSince(tx, since)} ${text === undefined ? sql`` : sql`AND ${mayContain(text)}`}
         GROUP BY 1, 2) AS of_queue) AS ranked
     GROUP BY error ORDER BY error IS NOT NULL, letters DESC, error ${paged(PAGE_ROWS, skip)}`);
   return {

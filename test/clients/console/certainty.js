@@ -243,6 +243,19 @@ run({
     await shows(rows(page, 'Flow'), new RegExp(`^open after ${flows[65]}`));
   },
 
+  async 'the filter finds an error as it is shown, and says which errors it has not searched'() {
+    for (const [queue, reason] of [['open', 'no order 1017'], ['open', 'out of paper'], ['closed', 'no order 2040']]) {
+      await fill(queue, 1, 1);
+      await kill(queue, 1, reason);
+    }
+    const at = await asRole('reader', "SELECT queue_grant('open', 'reader', 'pop'), queue_grant('closed', 'reader', 'push')");
+    const unread = '^1 This role may not read these errors, so the filter has not searched them. in closed [^/]*';
+    const page = await open('failures', { since: 'ever', text: 'No order #' }, { at });
+    await shows(rows(page, 'Errors'), new RegExp(`${unread}/ 1 no order # in open [^/]*$`));
+    await go(page, 'failures', { since: 'ever', text: '2040' });
+    await shows(rows(page, 'Errors'), new RegExp(`${unread}$`));
+  },
+
   async 'the dead letters of several groups come in the order of their deaths'() {
     await sql("SELECT queue_create('jobs'), queue_subscribe('jobs', 'audit')");
     await fill('jobs', 1, 121);
