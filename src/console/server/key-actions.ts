@@ -3,6 +3,7 @@ import type { Job } from '../common/answers';
 import type { Action } from '../common/requests';
 import { moreThanCounted } from './counted';
 import type { Transaction } from './database';
+import { Trouble } from './problem';
 import { Sql, sql } from './sql';
 
 export type KeyAction = Extract<Action, { kind: 'pause-key' | 'resume-key' }>;
@@ -16,6 +17,29 @@ export const ofKey = ({ queue, key, group }: KeyAction): Sql =>
 export function keyStatement({ qlog }: Transaction, { kind, queue, key, group }: KeyAction): Sql {
   const call = kind === 'pause-key' ? sql`queue_pause` : sql`queue_resume`;
   return sql`SELECT ${qlog}.${call}(${queue}::text, partition => ${key}::text${group === undefined ? sql`` : sql`, consumer_group => ${group}::text`})`;
+}
+
+/** In each group, a message must hold the pause. Without one, queue_pause fails for all groups, with a hint that is meant for programs. */
+export async function refuseUnheldPause(tx: Transaction, action: KeyAction): Promise<void> {
+  const namesOf = async (rows: Sql): Promise<string[]> =>
+    (await tx.rows<{ name: string }>(sql`SELECT DISTINCT consumer_group AS name FROM ${rows} ORDER BY 1`)).map(({ name }) => name);
+  const holding = await namesOf(sql`${tx.qlog}.qlog_messages WHERE ${ofKey(action)} AND state IN ('ready', 'retrying', 'paused', 'leased')`);
+  const title = 'The key cannot be paused';
+  if (holding.length === 0) {
+    throw new Trouble({
+      kind: 'failed', title, detail: `No job of the key is ready, retrying or leased${action.group === undefined ? '' : ' in this group'}, so none could hold the pause.`,
+      hint: 'Try again when it has such a job, or pause the pops of the whole queue.',
+    });
+  }
+  if (action.group !== undefined) return;
+  const idle = (await namesOf(sql`${tx.qlog}.qlog_stat_consumer_groups WHERE queue = ${action.queue}`)).filter((name) => !holding.includes(name));
+  if (idle.length > 0) {
+    const listed = (names: string[]): string => names.map((name) => `"${name || 'default'}"`).join(', ');
+    throw new Trouble({
+      kind: 'failed', title, detail: `A job must hold the pause in each group, and the key has none that is ready, retrying or leased in ${listed(idle)}.`,
+      hint: `You can pause it in ${listed(holding)}. Open the messages of the key, choose a group in the field Group, and click Pause key there.`,
+    });
+  }
 }
 
 const pausedGroups = ({ qlog }: Transaction, action: KeyAction): Sql =>

@@ -357,6 +357,27 @@ run({
     assert.equal(await pop(), '');
   },
 
+  async 'the pause of a key on which a group has caught up is refused at once, with a step that works'(at) {
+    await create();
+    await sql("SELECT queue_subscribe('jobs', 'audit')");
+    await fill(queue, 1, 2, 'ann');
+    assert.equal(await pop('audit'), '1 2');
+    assert.match((await dialogOf(at, { kind: 'pause-key', queue, key: 'ann', group: 'audit' })).detail, /in this group, so none could hold the pause/);
+
+    const page = await open('queue', { queue });
+    const dialog = page.getByRole('dialog');
+    await button(panel(page, 'Busiest keys'), 'Pause key').click();
+    await shows(dialog.getByRole('alert'), /The key cannot be paused.* or leased in "audit"\. You can pause it in "default"\./);
+    assert(await dialog.locator('[type=submit]').isDisabled());
+    await button(dialog, 'Go back').click();
+    await link(panel(page, 'Busiest keys'), 'ann').click();
+    await panel(page, 'Messages').getByRole('combobox').selectOption({ label: 'default' });
+    await button(page, 'Pause key').click();
+    await shows(dialog, /No job of the key ann in the group default will start/);
+    await confirm(page, 'Pause the key', /The key was paused/);
+    assert.equal(await messages(), '1:paused 2:ready');
+  },
+
   async 'a reschedule warns of retention and of the deadline of a flow, and a delete of flows that the role cannot see'(at) {
     await create({ retention: '30 min' });
     await sql("SELECT flow_push(flow_set(flow_open('after'), deadline => now() + '30 min'), 'jobs', '1')");
