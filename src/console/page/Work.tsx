@@ -141,13 +141,14 @@ function Schedules({ rows, named }: { rows: Checked<JudgedSchedule>[]; named: bo
 }
 
 /** The list of all queues is there even if it is empty, because a crash empties it. */
-function RunnerSchedules({ schedules: { rows, hidden }, named }: { schedules: OfRunners; named: boolean }): ReactElement {
+function RunnerSchedules({ schedules: { rows, hidden }, named, search }: { schedules: OfRunners; named: boolean; search?: string }): ReactElement {
   const pages = <Pages name="runners" total={rows[0]?.total} />;
   if (rows.length === 0 && !named) return pages;
   const note = 'Each is listed from its first tick on, also after the application has dropped it. After a crash or a failover, it is missing until its next tick.';
+  const none = search ? 'No schedule of a runner matches.' : 'This role sees no tick of a runner.';
   return (
     <Panel title="Schedules of runners" note={note}>
-      {rows.length === 0 ? <Empty>{hidden ? HIDDEN[hidden] : 'This role sees no tick of a runner.'}</Empty> : (
+      {rows.length === 0 ? <Empty>{hidden ? HIDDEN[hidden] : none}</Empty> : (
         <Grid rows={rows} keyOf={(row) => JSON.stringify([row.queue, row.name, row.role])} columns={[
           { title: 'Schedule', is: ['filling'], cell: (row) => <TickSummary of={row} owner={row.role} what="pushed" named={named} /> },
           { title: 'Last tick', is: ['number'], cell: (row) => <LastTick of={row} /> },
@@ -198,7 +199,7 @@ export function Work(): ReactElement {
           {work.handlers.length + work.schedules.length + work.runner_schedules.rows.length === 0 && (
             <Empty>{search ? 'No handler or schedule matches.' : 'This role sees no handler or schedule. handler_set() and schedule_set() make them.'}</Empty>
           )}
-          <RunnerSchedules schedules={work.runner_schedules} named />
+          <RunnerSchedules schedules={work.runner_schedules} named search={search} />
         </>
       )}</Loaded>
     </Stack>

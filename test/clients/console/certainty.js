@@ -120,6 +120,9 @@ run({
     const page = await open('handlers', {}, { at, clock: true });
     await comesToShow(rows(page, 'Schedules of runners'), /^dead dies daily pushed as app .* no route .* \/ no consumer waits .* \/ ended cancelled .* \/ done succeeds /);
     await shows(green(page), 'done');
+    await go(page, 'handlers', { search: 'weekly' });
+    await comesToShow(panel(page, 'Schedules of runners'), /until its next tick. No schedule of a runner matches.$/);
+    await go(page, 'handlers');
     await please('crash');
     await comesToShow(panel(page, 'Schedules of runners'), /After a crash or a failover, it is missing until its next tick. This role sees no tick/);
   },
