@@ -52,11 +52,11 @@ function Period({ since }: { since?: string }): ReactElement {
   );
 }
 
-function Retried({ queues }: { queues: QueueOfFailure[] }): ReactElement {
+function Retried({ jobs, queues }: { jobs: number; queues: QueueOfFailure[] }): ReactElement {
   const retried = queues.filter((row) => row.may_retry && row.intact > 0);
   const denied = queues.filter((row) => !row.may_retry);
-  const jobs = retried.reduce((sum, row) => sum + row.intact, 0);
-  const damaged = lettersIn(queues) - lettersIn(denied) - jobs;
+  const intact = retried.reduce((sum, row) => sum + row.intact, 0);
+  const damaged = lettersIn(queues) - lettersIn(denied) - intact;
   return (
     <Stack gap="xs">
       <div>
@@ -68,7 +68,7 @@ function Retried({ queues }: { queues: QueueOfFailure[] }): ReactElement {
           { title: 'Queue', is: ['main'], cell: (row) => (
             <div className="titled"><Name name={row.queue} />{row.is_paused && <Badge color="yellow">pops paused</Badge>}</div>
           ) },
-          { title: 'Jobs', is: ['number'], cell: (row) => <Count n={row.intact} /> },
+          { title: 'Jobs', is: ['number'], cell: (row) => <Count n={row.jobs ?? 0} /> },
         ]} />
       </div>
       {denied.length > 0 && (
@@ -88,7 +88,7 @@ function RetryDialog({ since, error }: { since: string; error: string }): ReactE
       verb={(n) => `Retry ${plural(n, 'job')}`}
       done={({ touched }) => `${plural(touched, 'job')} ${touched === 1 ? 'was' : 'were'} retried.`}
       unchanged={({ touched }) => touched === 0 && 'these dead letters are gone'}
-      effect={(_, { queues = [] }) => <Retried queues={queues} />}>
+      effect={(n, { queues = [] }) => <Retried jobs={n} queues={queues} />}>
       <Text size="sm"><span className="alarming"><ErrorText error={error} /></span>, {periodOf(since)}</Text>
     </ActionDialog>
   );

@@ -145,9 +145,12 @@ export async function previewRetry(
     keys: retried.flatMap((row) => row.keys ?? []),
     bytes: retried.reduce((sum, row) => sum + row.bytes, 0),
   };
-  const { jobs, warnings } = await countJobs(tx, lettersOf(shown));
+  const { jobs, byQueue, warnings } = await countJobs(tx, lettersOf(shown));
   remember(id, { ...shown, jobs, hasTwins: warnings.length > 0 });
-  for (const row of rows) delete row.keys;
+  for (const row of rows) {
+    delete row.keys;
+    row.jobs = byQueue.get(row.queue);
+  }
   return { count: jobs, sql: retryStatement(tx, shown).shown(), queues: rows, warnings };
 }
 

@@ -10,12 +10,16 @@ const ranked = ({ qlog }: Transaction, letters: Sql): Sql => sql`SELECT queue, p
   FROM ${qlog}.qlog_messages WHERE ${letters} AND message_id IS NOT NULL`;
 
 /** Counts the jobs among the dead letters, once for each group, and warns of their further letters. */
-export async function countJobs(tx: Transaction, letters: Sql): Promise<{ jobs: number; warnings: Warning[] }> {
+export async function countJobs(tx: Transaction, letters: Sql): Promise<{ jobs: number; byQueue: Map<string, number>; warnings: Warning[] }> {
   await tx.widenMemory();
-  const { jobs, older } = await tx.row<{ jobs: number; older: number }>(sql`
-    SELECT count(*) FILTER (WHERE rank = 1) AS jobs, count(*) FILTER (WHERE rank > 1) AS older FROM (${ranked(tx, letters)}) AS letters`);
+  const rows = await tx.rows<{ queue: string; jobs: number; older: number }>(sql`
+    SELECT queue, count(*) FILTER (WHERE rank = 1) AS jobs, count(*) FILTER (WHERE rank > 1) AS older
+    FROM (${ranked(tx, letters)}) AS letters GROUP BY queue`);
+  const jobs = rows.reduce((sum, row) => sum + row.jobs, 0);
+  const older = rows.reduce((sum, row) => sum + row.older, 0);
+  const byQueue = new Map<string, number>(rows.map((row) => [row.queue, row.jobs]));
   const text = 'A job that has died more than once in a group runs once there, and its older dead letters are deleted.';
-  return { jobs, warnings: older > 0 ? [{ code: TWINS, text, messages: older }] : [] };
+  return { jobs, byQueue, warnings: older > 0 ? [{ code: TWINS, text, messages: older }] : [] };
 }
 
 export async function deleteOlderLetters(tx: Transaction, letters: Sql, job: Job): Promise<void> {

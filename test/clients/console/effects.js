@@ -412,6 +412,17 @@ run({
     }
   },
 
+  async 'the dialog of a retry counts a job that is dead twice in a group once, in its text, its table and its button'() {
+    await dieTwice();
+    const page = await open('failures', { since: 'ever', error: 'down' });
+    const dialog = page.getByRole('dialog');
+    await button(page, 'Retry all').click();
+    await shows(dialog, /^(?!.*damaged).* 2 dead letters in 1 queue will go back/);
+    await shows(dialog.locator('tbody tr'), 'jobs 2');
+    await confirm(page, 'Retry 2 jobs', /2 jobs were retried/);
+    assert.equal(await messages(), '1:ready audit:1:ready');
+  },
+
   async 'a job that dies again after a seek has two times of death, and is retried for the later period'({ api }) {
     const clock = () => sql(`SELECT to_char(clock_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.MS"Z"') FROM pg_sleep(0.01)`);
     await create();
