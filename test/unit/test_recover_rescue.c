@@ -4,6 +4,7 @@
  */
 #include "fixture_stash.h"
 
+#include <errno.h>
 #include <string.h>
 
 #define NEW_PARTITION 200
@@ -115,6 +116,22 @@ test_mend_is_cut_short(void)
 			expect_all_there();
 		fixture_end();
 	}
+}
+
+/* The disk is full when the entries are to be copied. */
+static void
+test_failed_copy_is_removed(void)
+{
+	damage_carried();
+	sim_disk_set_capacity(hand.disk, sim_disk_used(hand.disk) + 100);
+	CHECK_U64(run_recovery(&run, &hand, &server, &options), QC_NOSPACE);
+	CHECK(strcmp(run.err.file, "replication/rescue.tmp") == 0);
+	CHECK_U64(hand_size(&hand, "replication/rescue.tmp"), UINT64_MAX);
+	run_end(&run);
+	sim_disk_heal(hand.disk);
+	if (recovers())
+		expect_all_there();
+	fixture_end();
 }
 
 /* One flipped byte would put only its queue out of service, but need not. */
@@ -237,6 +254,58 @@ test_entry_is_trimmed(void)
 	fixture_end();
 }
 
+/* The WAL of a replicating server ends with entry 4. Entry 5 creates a partition and is damaged, and entry 6 pushes to that. */
+static void
+damage_unacknowledged(bool keeps_effects)
+{
+	const HandPiece *lost;
+
+	stash_fixture_begin();
+	hand.replicates = true;
+	hand_entry(&entry, 3, 0, 0);
+	hand_effect(&entry, QC_EFFECT_REPLICATION, &(QcReplication) {QC_REPLICATION_BEGINS}, 0);
+	hand_write_entry(&hand, &entry);
+	(void) push(4, 0, true);
+	create_partition(5);
+	hand_write_entry(&hand, &entry);
+	lost = hand_message_of(&entry, 1);
+	zero(1, lost->position, keeps_effects ? lost->position + lost->size : hand_log(&hand, 1)->tail);
+	hand.durable = 5;
+	(void) hand_solo(&hand, 1, 6, NEW_PARTITION, 1, 1);
+	(void) push(7, 1, false);
+	hand_sync(&hand);
+}
+
+/* Its loss needs no grant, and costs only what rests on it, wherever the power fails. */
+static void
+test_unacknowledged_entry_is_lost(void)
+{
+	for (int keeps_effects = 0; keeps_effects <= 1; keeps_effects++)
+	{
+		bool		is_cut_short = true;
+
+		for (uint64_t step = 1; is_cut_short && CHECK(step < 500); step++)
+		{
+			damage_unacknowledged(keeps_effects);
+			sim_disk_crash_at(hand.disk, sim_disk_steps(hand.disk) + step, (SimPoint) (step % 3));
+			is_cut_short = run_recovery(&run, &hand, &server, &options) != QC_OK;
+			CHECK(is_cut_short || server.nsent > 0);
+			run_end(&run);
+			qc_files_close(&hand.files);
+			sim_disk_reboot(hand.disk, SIM_RANDOM, SIM_RANDOM);
+			if (recovers())
+			{
+				CHECK_U64(run.r.given_seq, 0);
+				CHECK_U64(qc_partition_by_id(run.st, NEW_PARTITION) != NULL, keeps_effects);
+				expect_readable(&run, 1, 0, 2);
+			}
+			else
+				is_cut_short = false;
+			fixture_end();
+		}
+	}
+}
+
 /* ---- below the mark ---- */
 
 /* Entries 3 to 8 lie below the mark, and the WAL has those from `first_carried` on. at[] gets their positions. */
@@ -302,16 +371,90 @@ test_refilled_in_part(void)
 	rows_free(&rows);
 }
 
+/* Put this many messages below the mark, and one more that the WAL has. Returns the position of that one. */
+static uint64_t
+put_behind_old(Rows *rows, uint64_t nold)
+{
+	uint64_t	position;
+
+	stash_fixture_begin();
+	for (uint64_t i = 0; i < nold; i++)
+		(void) hand_solo(&hand, 1, 3 + i, 101, i, 1);
+	position = push(3 + nold, nold, true);
+	CHECK(run_ok(&run, &hand, &server, NULL));
+	rows_take(rows, run.st);
+	run_end(&run);
+	options.rows = rows;
+	return position;
+}
+
+/* Run a start that must succeed, and return the number of its reads. */
+static uint64_t
+count_reads(void)
+{
+	uint64_t	before = sim_disk_count(hand.disk, SIM_OP_READ);
+
+	qc_files_close(&hand.files);
+	CHECK(recovers());
+	run_end(&run);
+	return sim_disk_count(hand.disk, SIM_OP_READ) - before;
+}
+
+/* The older part of a file costs a start nothing, and the newer one is still mended. */
+static void
+test_old_records_are_not_read(void)
+{
+	uint64_t	reads[2];
+
+	for (int i = 0; i < 2; i++)
+	{
+		Rows		rows = {0};
+		uint64_t	nold = i == 0 ? 2000 : 8000;
+		uint64_t	position = put_behind_old(&rows, nold);
+
+		reads[i] = count_reads();
+		zero(1, position, position + 20);
+		if (recovers())
+		{
+			CHECK_U64(run.r.refilled, 1);
+			expect_readable(&run, 1, nold - 1, nold + 1);
+		}
+		fixture_end();
+		rows_free(&rows);
+	}
+	CHECK_U64(reads[1], reads[0]);
+}
+
+/* The search for holes makes the last read of a start. */
+static void
+test_unreadable_record_refuses_no_start(void)
+{
+	Rows		rows = {0};
+	uint64_t	at[7];
+
+	put_below_mark(&rows, 3, at);
+	sim_disk_fail(hand.disk, SIM_OP_READ, count_reads(), EIO);
+	qc_files_close(&hand.files);
+	if (recovers())
+		expect_readable(&run, 1, 0, 6);
+	fixture_end();
+	rows_free(&rows);
+}
+
 int
 main(void)
 {
 	UNIT_RUN(test_mended_without_a_grant);
 	UNIT_RUN(test_mend_is_cut_short);
+	UNIT_RUN(test_failed_copy_is_removed);
 	UNIT_RUN(test_one_record_is_mended);
 	UNIT_RUN(test_misfit_costs_its_partition);
 	UNIT_RUN(test_gap_is_counted);
 	UNIT_RUN(test_entry_is_trimmed);
+	UNIT_RUN(test_unacknowledged_entry_is_lost);
 	UNIT_RUN(test_refilled);
 	UNIT_RUN(test_refilled_in_part);
+	UNIT_RUN(test_old_records_are_not_read);
+	UNIT_RUN(test_unreadable_record_refuses_no_start);
 	return unit_end();
 }

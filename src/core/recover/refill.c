@@ -165,6 +165,9 @@ qc_refill_find(QcRefill *refill, uint64_t log, uint64_t from, QcScanPlace stop, 
 		status = qc_scan_begin_live(&search.scan, refill->files, log, search.behind, stop, err);
 	if (status != QC_OK)
 		return status;
+	qc_scan_skip_older(&search.scan, from);
+	if (search.scan.next != 0)
+		search.behind = (QcScanPlace) {qc_scan_file(&search.scan), search.scan.next};
 	while (status == QC_OK)
 		status = refill_find_next(&search, err);
 	qc_scan_end(&search.scan);

@@ -52,8 +52,11 @@ refill_find_all(QcRecovery *rc, QcRefill *refill, QcError *err)
 		if (log != NULL && log->nqueues > 0 && tail != NULL && !tail->lost)
 			status = qc_refill_find(refill, log->id, reach->seq, (QcScanPlace) {log->file, log->tail}, rc->r->st->seq, err);
 
-		/* An intact record of a later release below the mark has never refused a start. */
-		if (status == QC_OK || status == QC_VERSION)
+		/*
+		 * A start needs no record below the mark. One that is of a later release, or that the disk
+		 * cannot read, fails only the calls that read it.
+		 */
+		if (status == QC_OK || status == QC_VERSION || status == QC_IO)
 			status = qc_recover_tick(rc, rc->phase, i, rc->stash.nreaches, err);
 	}
 	return status;

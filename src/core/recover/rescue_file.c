@@ -3,8 +3,8 @@
  *		The file that holds the entries of a rescue while the logs are cut (doc/protocol.md, R15).
  *
  * It has the unsalted records of a stash (core/format/walrec.h), without a header. The first is of
- * the kind "barrier", and its body is five u64: the version (1), and `from`, `last`, `confirmed` and
- * `lost` of QcRescue. Each further one is a carried entry, in the order of the seqs.
+ * the kind "barrier", and its body is six u64: the version (1), and `from`, `last`, `confirmed`,
+ * `lost` and `untravelled` of QcRescue. Each further one is a carried entry, in the order of the seqs.
  *
  * The file is complete and durable before the logs are cut, and is renamed after the cut. It is
  * removed when the restored entries are durable. A start that finds it goes on with the rescue, so
@@ -21,7 +21,7 @@
 #define UNCUT_PATH		QC_STASH_DIRECTORY "/rescue.uncut"
 #define CUT_PATH		QC_STASH_DIRECTORY "/rescue"
 #define VERSION			1
-#define HEAD_BODY_SIZE	40
+#define HEAD_BODY_SIZE	48
 
 static const char *
 rescue_path(const QcRescue *rescue)
@@ -99,6 +99,7 @@ qc_rescue_load(QcRecovery *rc, QcError *err)
 	rescue->last = qc_load_u64(record.body + 16);
 	rescue->confirmed = qc_load_u64(record.body + 24);
 	rescue->lost = qc_load_u64(record.body + 32);
+	rescue->untravelled = qc_load_u64(record.body + 40);
 	rescue->is_stored = rescue->is_surveyed = true;
 	(void) qc_error_at(&rescue->reason, QC_DAMAGED, rescue_path(rescue), 0, "an earlier start has met damage");
 	return QC_OK;
@@ -154,7 +155,7 @@ static QcStatus
 rescue_write(QcRecovery *rc, RescueWriter *writer, QcError *err)
 {
 	const QcRescue *rescue = &rc->rescue;
-	const uint64_t fields[] = {VERSION, rescue->from, rescue->last, rescue->confirmed, rescue->lost};
+	const uint64_t fields[] = {VERSION, rescue->from, rescue->last, rescue->confirmed, rescue->lost, rescue->untravelled};
 	uint8_t		body[HEAD_BODY_SIZE];
 	QcStatus	status;
 	int			error;
@@ -186,6 +187,10 @@ qc_rescue_store(QcRecovery *rc, QcError *err)
 	writer.io->close(writer.io->context, writer.handle);
 	if (status == QC_OK)
 		status = qc_dir_rename(writer.io, WRITING_PATH, UNCUT_PATH, err);
+
+	/* The disk may be full, and PostgreSQL goes on running. */
+	if (status != QC_OK)
+		(void) writer.io->unlink(writer.io->context, WRITING_PATH);
 	rc->r->changed = true;
 	rc->rescue.is_stored = status == QC_OK;
 	rc->rescue.offset = QC_STASH_HEAD_SIZE + HEAD_BODY_SIZE;

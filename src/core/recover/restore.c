@@ -331,8 +331,13 @@ restore_entry(QcRecovery *rc, const QcStashEntry *stashed, QcError *err)
 static QcStatus
 restore_rescued(QcRecovery *rc, const QcWalEntry *rescued, QcError *err)
 {
-	QcStatus	status = restore_usable(rc, rescued, err);
+	bool		was_lossy = rc->lossy;
+	QcStatus	status;
 
+	/* It may rest on an unacknowledged entry, whose loss needed no grant. */
+	rc->lossy |= rc->rescue.untravelled > 0;
+	status = restore_usable(rc, rescued, err);
+	rc->lossy = was_lossy;
 	return status == QC_OK ? qc_resend_rescued(rc, err) : status;
 }
 

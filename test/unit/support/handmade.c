@@ -449,7 +449,7 @@ add_entry(HandStash *stash, QcWalKind kind, const Hand *h, const HandEntry *e, u
 	uint8_t		body[32768];
 	const HandPiece *whole = NULL;
 	QcWalEntry	wal = {.flags = e->flags, .directory = HAND_DIRECTORY, .epoch = h->epoch,
-		.seq = e->seq, .xid = e->xid};
+		.seq = e->seq, .xid = e->xid, .replicated = h->replicates};
 	QcWriter	w;
 
 	/* stubs are not carried; the whole entry, which ends the part in its first log, comes last */

@@ -76,6 +76,16 @@ new_epoch(void *context, uint64_t epoch, uint64_t first_seq, const uint8_t *body
 }
 
 static QcStatus
+send_again(void *context, const uint8_t *body, size_t len, QcError *err)
+{
+	Server	   *server = context;
+	QcWalEntry	wal;
+
+	server->nsent++;
+	return qc_wal_entry_decode(body, len, &wal, err);
+}
+
+static QcStatus
 draw(void *context, uint64_t *value, QcError *err)
 {
 	Server	   *server = context;
@@ -232,7 +242,7 @@ run_recovery(Run *run, Hand *hand, Server *server, const RunOptions *options)
 	memset(run, 0, sizeof(*run));
 	run->hand = hand;
 	run->server = server;
-	server->nepochs = server->nasked = server->ngiven = 0;
+	server->nepochs = server->nsent = server->nasked = server->ngiven = 0;
 	run->block = malloc(qc_state_size(&config));
 	run->st = qc_state_init(run->block, &config);
 	run->ring_block = malloc(qc_ring_block_size(RING_BYTES));
@@ -253,7 +263,7 @@ run_recovery(Run *run, Hand *hand, Server *server, const RunOptions *options)
 		.allow_gap = options->allow_gap, .give_up_seq = options->give_up_seq, .give_up_logs = options->give_up_logs, .low_water = options->low_water, .snapshot = options->snapshot, .now = 2000000, .monotonic = 5000,
 		.hooks =
 		{
-		server, in_history, xid_committed, new_epoch, draw, progress, NULL, .given_up = given_up
+		server, in_history, xid_committed, new_epoch, draw, progress, NULL, .send = send_again, .given_up = given_up
 		}
 	};
 	return status == QC_OK ? qc_recover(&run->r, &run->err) : status;

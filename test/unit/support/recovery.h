@@ -30,6 +30,7 @@ typedef struct Server
 	int			ncommitted;
 	uint64_t	committed[RUN_XIDS];
 	int			nepochs;		/* epoch WAL records inserted */
+	int			nsent;			/* WAL records of entries that were sent again */
 	uint64_t	new_epoch;
 	uint64_t	first_seq;
 	uint64_t	random;
