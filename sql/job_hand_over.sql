@@ -4,7 +4,7 @@
 \set SHOW_CONTEXT never
 CREATE EXTENSION qlog_jobs;
 CALL public.hold_upkeep();
-SELECT count(queue_create(q)) FROM unnest('{redriven, purged, stepped, woken, parts, sums, plain}'::text[]) AS q;
+SELECT count(queue_create(q)) FROM unnest('{redriven, purged, stepped, woken, parts, sums, later, delayed, plain}'::text[]) AS q;
 PREPARE replace(text, text) AS SELECT queue_subscribe($1, 'heir', $2), queue_unsubscribe($1, '');
 PREPARE backlog(text) AS SELECT consumer_group, payload, state FROM qlog_messages WHERE queue = $1;
 
@@ -45,6 +45,32 @@ EXECUTE replace('parts', 'new');
 CALL job_upkeep();
 SELECT state, done, failed FROM job_flows WHERE flow_id = :'f';
 
+-- A job that is put off, in the same transaction too, and one that waits for its retry. The hint works.
+SELECT queue_push('later', '6') \gset
+SELECT lease_id AS l FROM queue_pop('later') \gset
+SELECT queue_release(:l, delay => '1 day'), queue_subscribe('later', 'heir'), queue_unsubscribe('later', '');
+UPDATE qlog_messages SET visible_at = now() WHERE queue = 'later';
+SELECT queue_release(lease_id, delay => '1 day') FROM queue_pop('later');
+EXECUTE replace('later', NULL);
+UPDATE qlog_messages SET visible_at = now() WHERE queue = 'later';
+SELECT queue_nack(lease_id, retry_after => '1 h') FROM queue_pop('later');
+EXECUTE replace('later', NULL);
+UPDATE qlog_messages SET visible_at = now() WHERE queue = 'later';
+BEGIN;
+UPDATE qlog_messages SET visible_at = now() + '1 day' WHERE queue = 'later';
+EXECUTE replace('later', NULL);
+COMMIT;
+EXECUTE replace('later', NULL);
+EXECUTE backlog('later');
+
+-- A delayed job stays delayed, also if the transaction moves it.
+SELECT queue_push('delayed', '7', delay => '1 day') AS id \gset
+BEGIN;
+SELECT count(*) FROM queue_reschedule('delayed', ARRAY[:'id']::uuid[], now() + '2 days');
+EXECUTE replace('delayed', NULL);
+COMMIT;
+EXECUTE backlog('delayed');
+
 -- Other jobs are handed over: a follow-up, and one that has only been tried.
 SELECT queue_push('plain', '5') \gset
 SELECT queue_nack(lease_id) FROM queue_pop('plain');
@@ -54,5 +80,5 @@ EXECUTE replace('sums', NULL);
 SELECT count(*) FROM queue_pop('sums', 9, consumer_group => 'heir');
 
 DEALLOCATE ALL;
-SELECT count(queue_drop(q)) FROM unnest('{redriven, purged, stepped, woken, parts, sums, plain}'::text[]) AS q;
+SELECT count(queue_drop(q)) FROM unnest('{redriven, purged, stepped, woken, parts, sums, later, delayed, plain}'::text[]) AS q;
 DROP EXTENSION qlog_jobs;
