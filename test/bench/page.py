@@ -326,7 +326,7 @@ def shape_blocks() -> dict[str, str]:
 
 def call_blocks() -> dict[str, str]:
     setup, steady = RESULTS["setup"], RESULTS["steady"]
-    commits = " and ".join(sorted({each["commit"] for each in SETUPS.values()}))
+    commits = " and at ".join(sorted({each["commit"] for each in SETUPS.values()}))
     absent = [name for name, side in (("pgmq", "pgmq"), ("PgQue", "pgque"), ("Redis", "redis")) if side not in RESULTS["push 1"]]
     redis = f", Redis {setup['redis']}" if "redis" in setup else ""
     return {
