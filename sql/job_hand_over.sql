@@ -4,7 +4,7 @@
 \set SHOW_CONTEXT never
 CREATE EXTENSION qlog_jobs;
 CALL public.hold_upkeep();
-SELECT count(queue_create(q)) FROM unnest('{redriven, purged, stepped, woken, parts, sums, later, delayed, plain}'::text[]) AS q;
+SELECT count(queue_create(q)) FROM unnest('{redriven, purged, stepped, woken, parts, sums, later, kept, delayed, plain}'::text[]) AS q;
 PREPARE replace(text, text) AS SELECT queue_subscribe($1, 'heir', $2), queue_unsubscribe($1, '');
 PREPARE backlog(text) AS SELECT consumer_group, payload, state FROM qlog_messages WHERE queue = $1;
 
@@ -63,6 +63,22 @@ COMMIT;
 EXECUTE replace('later', NULL);
 EXECUTE backlog('later');
 
+-- A purge keeps a leased job and a postponed one, which no new group would get. It takes a retry.
+SELECT queue_push('kept', '8') \gset
+SELECT lease_id AS l FROM queue_pop('kept') \gset
+SELECT queue_purge('kept');
+EXECUTE replace('kept', NULL);
+SELECT queue_release(:l, delay => '1 h');
+SELECT queue_purge('kept');
+EXECUTE replace('kept', NULL);
+UPDATE qlog_messages SET visible_at = now() WHERE queue = 'kept';
+EXECUTE replace('kept', NULL);
+SELECT queue_nack(lease_id, retry_after => '1 h') FROM queue_pop('kept');
+SELECT queue_purge('kept');
+SELECT queue_push('kept', '9', 'key') \gset
+EXECUTE replace('kept', NULL);
+EXECUTE backlog('kept');
+
 -- A delayed job stays delayed, also if the transaction moves it.
 SELECT queue_push('delayed', '7', delay => '1 day') AS id \gset
 BEGIN;
@@ -80,5 +96,5 @@ EXECUTE replace('sums', NULL);
 SELECT count(*) FROM queue_pop('sums', 9, consumer_group => 'heir');
 
 DEALLOCATE ALL;
-SELECT count(queue_drop(q)) FROM unnest('{redriven, purged, stepped, woken, parts, sums, later, delayed, plain}'::text[]) AS q;
+SELECT count(queue_drop(q)) FROM unnest('{redriven, purged, stepped, woken, parts, sums, later, kept, delayed, plain}'::text[]) AS q;
 DROP EXTENSION qlog_jobs;
