@@ -1,0 +1,2 @@
+-- qlog 2.0 to 3.0. A new installation runs qlog--3.0.sql instead, and both must leave the same objects.
+\echo Use "ALTER EXTENSION qlog UPDATE" to load this file. \quit
