@@ -4,7 +4,7 @@ SET timezone = 'UTC'; SET datestyle = ISO; SET client_min_messages = error;
 
 SELECT 'queue', queue, owner, acl, paused FROM qlog_queues ORDER BY queue;
 SELECT 'option', queue, key, value FROM qlog_queues, jsonb_each_text(options)
-WHERE queue IN ('options', 'limited', 'unique', 'three at once')
+WHERE queue IN ('options', 'limited', 'unique', 'three at once', 'no retention', 'no retention bytes')
   AND key = ANY ('{lease,retry_limit,retry_delay,retry_delay_max,dead_letters,dedup_window,ordered,retention,retention_bytes,consumed_retention,
                    max_bytes,delay,partition_idle,compression_level,dedup_until,partition_concurrency,rate_limit,rate_period,retry_jitter}')
   AND (key, value) <> ('retry_limit', CASE WHEN options @> '{"numbered": true}' THEN '3' ELSE '12' END) -- From 2.0 on, the view shows this default.
@@ -34,4 +34,12 @@ SELECT to_regclass('fixture.reminded') IS NOT NULL AS with_named_waits \gset
 SELECT 'named wait', replace(queue, 'year of ', ''), job, kind, name, state, result, deadline, recorded_at, ended_at,
        events, winner
 FROM fixture.reminders ORDER BY job, recorded_at, kind, name;
+\endif
+\ir look_held_keys.sql
+
+-- From 2.0 on, a dump has the messages of every queue.
+SELECT EXISTS (SELECT FROM qlog_queues WHERE queue = 'paused key') AS with_all_messages \gset
+\if :with_all_messages
+SELECT 'messages', queue, consumer_group, count(*), md5(string_agg(concat_ws('|', partition, message_id, payload, payload_bytes, headers, dedup_id), ' ' ORDER BY message_id))
+FROM qlog_messages WHERE queue NOT LIKE 'last%' GROUP BY queue, consumer_group ORDER BY queue, consumer_group;
 \endif
