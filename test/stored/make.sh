@@ -150,7 +150,7 @@ store_clean() {
   keep primary clean postgres
   start primary
   await primary postgres "delayed = 0 FROM qlog_stat_queues WHERE queue = 'last words'"
-  setting 'qlog.snapshot_interval = 1d'
+  setting "qlog.snapshot_interval = '1d'"
   setting "qlog.checkpoint_timeout = '1h'"
 }
 
