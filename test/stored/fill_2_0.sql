@@ -2,10 +2,10 @@
 SELECT pg_temp.make('paused key');
 SELECT queue_push('paused key', n::text, 'key ' || n % 2) FROM generate_series(1, 4) n;
 SELECT queue_pause('paused key', partition => 'key 1');
-SELECT pg_temp.make('year of refused keys', '{"retry_delay_max": "365 days"}');
-SELECT queue_push('year of refused keys', n::text, 'key ' || n % 2) FROM generate_series(1, 4) n;
-SELECT queue_back_off(lease_id, retry_after => '365 days', reason => 'HTTP 429', only_partition => true)
-FROM queue_pop('year of refused keys', partition => 'key 1');
+SELECT pg_temp.make('last refusal', '{"retry_delay_max": "1 day"}');
+SELECT queue_push('last refusal', n::text, 'key ' || n % 2) FROM generate_series(1, 4) n;
+SELECT queue_back_off(lease_id, retry_after => '1 day', reason => 'HTTP 429', only_partition => true)
+FROM queue_pop('last refusal', partition => 'key 1');
 SELECT pg_temp.make('outlived window', '{"dedup_window": "100 ms"}');
 INSERT INTO fixture.dedup SELECT 'outlived window', '', 'unfinished', queue_push('outlived window', '1', dedup_id => 'unfinished');
 SELECT pg_sleep(0.3);

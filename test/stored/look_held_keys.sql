@@ -1,6 +1,8 @@
 -- The part of look.sql and look_dump.sql that prints the messages of paused and refused keys.
 SELECT EXISTS (SELECT FROM qlog_queues WHERE queue = 'paused key') AS with_held_keys \gset
 \if :with_held_keys
-SELECT 'held key', queue, partition, state, payload, attempt, last_error, CASE WHEN visible_at > now() THEN visible_at END FROM qlog_messages
-WHERE queue IN ('paused key', 'year of refused keys') ORDER BY queue, message_id;
+SELECT 'held key', queue, partition, state, payload, attempt FROM qlog_messages WHERE queue = 'paused key' ORDER BY message_id;
+
+-- A refusal waits for a day at most, so its state is not printed.
+SELECT 'held key', queue, partition, payload, attempt FROM qlog_messages WHERE queue = 'last refusal' ORDER BY message_id;
 \endif
