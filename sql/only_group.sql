@@ -16,7 +16,7 @@ SELECT payload, "position", attempts FROM qlog_dead_letters WHERE queue = 'one';
 SELECT queue_redrive('one', consumer_group => 'mail', batch => 1::bigint, only_group => false);
 SELECT taken(NULL), taken('mail'), taken('audit');
 -- A seek gives the group another id, and the others still pass over its copies. So does a new group.
-SELECT queue_redrive('one', 'mail', NULL, NULL, NULL, true);
+SELECT queue_redrive('one', 'mail', NULL, to_queue => NULL, only_group => true);
 SELECT queue_seek('one', 'mail', to_position => 0), queue_seek('one', 'audit', to_position => 0), queue_subscribe('one', 'late', 'oldest');
 SELECT taken('mail'), taken('audit'), taken('late');
 -- The default group, and a pop that finds nothing but the copies of others.
@@ -40,7 +40,7 @@ SELECT queue_redrive('one', 'mail', 1::bigint, to_queue => 'one b');
 SELECT consumer_group, payload FROM qlog_messages WHERE queue = 'one b' ORDER BY 1;
 -- The calls of version 1.0 still find one function.
 PREPARE untyped AS SELECT queue_redrive($1, $2, $3, $4, $5);
-EXECUTE untyped('one', NULL, NULL, NULL, NULL);
+EXECUTE untyped('one', NULL, NULL, '{}', NULL);
 SELECT queue_redrive('one'), queue_redrive('one', NULL, NULL), queue_redrive(queue => 'one', batch => 1);
 DEALLOCATE untyped;
 SELECT queue_drop('one'), queue_drop('one b');

@@ -1,2 +1,49 @@
 -- qlog 2.0 to 3.0. A new installation runs qlog--3.0.sql instead, and both must leave the same objects.
 \echo Use "ALTER EXTENSION qlog UPDATE" to load this file. \quit
+
+
+---- NULL is no longer taken for all partitions or all messages
+
+CREATE OR REPLACE FUNCTION queue_transaction(operations qlog_json) RETURNS jsonb
+AS 'MODULE_PATHNAME', 'queue_transaction_3_0' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+
+CREATE OR REPLACE FUNCTION queue_seek(queue text, consumer_group text, partition text DEFAULT pg_catalog.current_setting('qlog.omitted'),
+                           to_position bigint DEFAULT NULL, to_time timestamptz DEFAULT NULL, to_end boolean DEFAULT false) RETURNS void
+AS 'MODULE_PATHNAME', 'queue_seek_3_0' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+
+CREATE OR REPLACE FUNCTION queue_cancel_delayed(queue text, partition text DEFAULT pg_catalog.current_setting('qlog.omitted')) RETURNS bigint
+AS 'MODULE_PATHNAME', 'queue_cancel_delayed_3_0' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+
+CREATE OR REPLACE FUNCTION queue_purge(queue text, partition text DEFAULT pg_catalog.current_setting('qlog.omitted')) RETURNS bigint
+AS 'MODULE_PATHNAME', 'queue_purge_3_0' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+
+CREATE OR REPLACE FUNCTION queue_redrive(queue text, consumer_group text DEFAULT NULL, batch int DEFAULT NULL,
+                              message_ids uuid[] DEFAULT ARRAY[pg_catalog.current_setting('qlog.omitted')::uuid],
+                              to_queue text DEFAULT NULL) RETURNS bigint
+AS 'MODULE_PATHNAME', 'queue_redrive_3_0' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+
+CREATE OR REPLACE FUNCTION queue_redrive_1_1(queue text, consumer_group text DEFAULT NULL, batch int DEFAULT NULL,
+                                  message_ids uuid[] DEFAULT ARRAY[pg_catalog.current_setting('qlog.omitted')::uuid],
+                                  to_queue text DEFAULT NULL, only_group boolean DEFAULT NULL) RETURNS bigint
+AS 'MODULE_PATHNAME', 'queue_redrive_3_0' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+
+CREATE OR REPLACE FUNCTION queue_cancel_delayed(queue_name qlog_queue, partition qlog_key DEFAULT pg_catalog.current_setting('qlog.omitted'))
+RETURNS bigint
+RETURN queue_cancel_delayed(queue => queue_name::text, partition => partition::text);
+
+CREATE OR REPLACE FUNCTION queue_redrive(queue_name qlog_queue, consumer_group text DEFAULT NULL, batch bigint DEFAULT NULL::int,
+                              message_ids qlog_key[] DEFAULT ARRAY[pg_catalog.current_setting('qlog.omitted')::uuid],
+                              to_queue text DEFAULT NULL, only_group boolean DEFAULT NULL)
+RETURNS bigint
+RETURN queue_redrive_1_1(queue => queue_name::text, consumer_group => consumer_group, batch => batch::int,
+                         message_ids => message_ids::text[]::uuid[], to_queue => to_queue, only_group => only_group);
+
+CREATE OR REPLACE FUNCTION queue_seek(queue_name qlog_queue, consumer_group text, partition qlog_key DEFAULT pg_catalog.current_setting('qlog.omitted'),
+                           to_position bigint DEFAULT NULL, to_time timestamptz DEFAULT NULL, to_end boolean DEFAULT false)
+RETURNS void
+RETURN queue_seek(queue => queue_name::text, consumer_group => consumer_group, partition => partition::text, to_position => to_position,
+                  to_time => to_time, to_end => to_end);
+
+CREATE OR REPLACE FUNCTION queue_purge(queue_name qlog_queue, partition qlog_key DEFAULT pg_catalog.current_setting('qlog.omitted'))
+RETURNS bigint
+RETURN queue_purge(queue => queue_name::text, partition => partition::text);

@@ -296,7 +296,7 @@ The trigger''s arguments are the queue and, optionally, the column that names th
 Errors: 39P01 (not such a trigger), 42703 (no such column), and those of queue_push.';
 
 CREATE FUNCTION queue_transaction(operations qlog_json) RETURNS jsonb
-AS 'MODULE_PATHNAME', 'queue_transaction' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+AS 'MODULE_PATHNAME', 'queue_transaction_3_0' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_transaction(qlog_json) IS
 'Runs a JSON array of pushes and acks on any queues, which take effect together at
   COMMIT.
@@ -614,9 +614,10 @@ Returns false if there is no such group.
 Errors: 42704, 42501 (no privilege manage),
   55000 (a backlog cannot be handed over), 22004, 42602, 42622, 25006.';
 
-CREATE FUNCTION queue_seek(queue text, consumer_group text, partition text DEFAULT NULL, to_position bigint DEFAULT NULL,
-                           to_time timestamptz DEFAULT NULL, to_end boolean DEFAULT false) RETURNS void
-AS 'MODULE_PATHNAME', 'queue_seek' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+-- The setting qlog.omitted tells an omitted partition or list of ids from a NULL (src/pg/base/omitted.h).
+CREATE FUNCTION queue_seek(queue text, consumer_group text, partition text DEFAULT pg_catalog.current_setting('qlog.omitted'),
+                           to_position bigint DEFAULT NULL, to_time timestamptz DEFAULT NULL, to_end boolean DEFAULT false) RETURNS void
+AS 'MODULE_PATHNAME', 'queue_seek_3_0' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_seek(text, text, text, bigint, timestamptz, boolean) IS
 'Moves a consumer group to a position, a time or the end, at COMMIT.
 The group''s leases in the affected partitions end, and the messages from the target
@@ -690,8 +691,8 @@ Errors: 42704, 42501 (no privilege push, or only push and another role pushed th
   message with a dedup id), 22004, 40001 (changed since the snapshot of the
   transaction), 40P01 (deadlock), 55P03 (lock_timeout), XX001, 53100, 53200, 25006.';
 
-CREATE FUNCTION queue_cancel_delayed(queue text, partition text DEFAULT NULL) RETURNS bigint
-AS 'MODULE_PATHNAME', 'queue_cancel_delayed' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+CREATE FUNCTION queue_cancel_delayed(queue text, partition text DEFAULT pg_catalog.current_setting('qlog.omitted')) RETURNS bigint
+AS 'MODULE_PATHNAME', 'queue_cancel_delayed_3_0' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_cancel_delayed(text, text) IS
 'Cancels the delayed messages of a queue or of one partition, and returns their number.
 It takes effect at COMMIT, like queue_delete.
@@ -699,8 +700,8 @@ Errors: 42704, 42501 (no privilege manage), 22004, 42602, 42622, 40001 (changed 
   the snapshot of the transaction), 40P01 (deadlock), 55P03 (lock_timeout), 53100,
   53200, 25006.';
 
-CREATE FUNCTION queue_purge(queue text, partition text DEFAULT NULL) RETURNS bigint
-AS 'MODULE_PATHNAME', 'queue_purge' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+CREATE FUNCTION queue_purge(queue text, partition text DEFAULT pg_catalog.current_setting('qlog.omitted')) RETURNS bigint
+AS 'MODULE_PATHNAME', 'queue_purge_3_0' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_purge(text, text) IS
 'Removes the ready and retrying messages of a queue or of one partition at COMMIT, for
   all consumer groups.
@@ -709,9 +710,10 @@ Returns the number of messages to be removed, counted in the consumer group that
   most of them.
 Errors: 42704, 42501 (no privilege manage), 22004, 42602, 42622, 25006.';
 
-CREATE FUNCTION queue_redrive(queue text, consumer_group text DEFAULT NULL, batch int DEFAULT NULL, message_ids uuid[] DEFAULT NULL,
+CREATE FUNCTION queue_redrive(queue text, consumer_group text DEFAULT NULL, batch int DEFAULT NULL,
+                              message_ids uuid[] DEFAULT ARRAY[pg_catalog.current_setting('qlog.omitted')::uuid],
                               to_queue text DEFAULT NULL) RETURNS bigint
-AS 'MODULE_PATHNAME', 'queue_redrive' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+AS 'MODULE_PATHNAME', 'queue_redrive_3_0' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_redrive(text, text, int, uuid[], text) IS
 'Moves dead letters, oldest first, back to the end of their partitions at COMMIT, and
   returns their number.
@@ -1780,9 +1782,10 @@ COMMENT ON FUNCTION queue_push_batch_bytea_1_1(text, bytea[], text[], text[], ql
 'Internal: queue_push_batch_bytea with the argument on_duplicate.
 Call queue_push_batch_bytea instead.';
 
-CREATE FUNCTION queue_redrive_1_1(queue text, consumer_group text DEFAULT NULL, batch int DEFAULT NULL, message_ids uuid[] DEFAULT NULL,
+CREATE FUNCTION queue_redrive_1_1(queue text, consumer_group text DEFAULT NULL, batch int DEFAULT NULL,
+                                  message_ids uuid[] DEFAULT ARRAY[pg_catalog.current_setting('qlog.omitted')::uuid],
                                   to_queue text DEFAULT NULL, only_group boolean DEFAULT NULL) RETURNS bigint
-AS 'MODULE_PATHNAME', 'queue_redrive' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+AS 'MODULE_PATHNAME', 'queue_redrive_3_0' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_redrive_1_1(text, text, int, uuid[], text, boolean) IS
 'Internal: queue_redrive with the argument only_group.
 Call queue_redrive instead.';
@@ -1866,13 +1869,15 @@ RETURN queue_cancel(queue => queue_name::text, message_id => message_id::text::u
 COMMENT ON FUNCTION queue_cancel(qlog_queue, qlog_key) IS
 'Overload: converts its arguments and calls queue_cancel, which needs the privilege EXECUTE too.';
 
-CREATE FUNCTION queue_cancel_delayed(queue_name qlog_queue, partition qlog_key DEFAULT NULL::text) RETURNS bigint
+CREATE FUNCTION queue_cancel_delayed(queue_name qlog_queue, partition qlog_key DEFAULT pg_catalog.current_setting('qlog.omitted'))
+RETURNS bigint
 RETURN queue_cancel_delayed(queue => queue_name::text, partition => partition::text);
 COMMENT ON FUNCTION queue_cancel_delayed(qlog_queue, qlog_key) IS
 'Overload: converts its arguments and calls queue_cancel_delayed, which needs the privilege EXECUTE too.';
 
 CREATE FUNCTION queue_redrive(queue_name qlog_queue, consumer_group text DEFAULT NULL, batch bigint DEFAULT NULL::int,
-                              message_ids qlog_key[] DEFAULT NULL::uuid[], to_queue text DEFAULT NULL, only_group boolean DEFAULT NULL)
+                              message_ids qlog_key[] DEFAULT ARRAY[pg_catalog.current_setting('qlog.omitted')::uuid],
+                              to_queue text DEFAULT NULL, only_group boolean DEFAULT NULL)
 RETURNS bigint
 RETURN queue_redrive_1_1(queue => queue_name::text, consumer_group => consumer_group, batch => batch::int,
                          message_ids => message_ids::text[]::uuid[], to_queue => to_queue, only_group => only_group);
@@ -1905,7 +1910,7 @@ END;
 COMMENT ON FUNCTION queue_peek_message(qlog_queue, qlog_key) IS
 'Overload: converts its arguments and calls queue_peek_message, which needs the privilege EXECUTE too.';
 
-CREATE FUNCTION queue_seek(queue_name qlog_queue, consumer_group text, partition qlog_key DEFAULT NULL::text,
+CREATE FUNCTION queue_seek(queue_name qlog_queue, consumer_group text, partition qlog_key DEFAULT pg_catalog.current_setting('qlog.omitted'),
                            to_position bigint DEFAULT NULL, to_time timestamptz DEFAULT NULL, to_end boolean DEFAULT false)
 RETURNS void
 RETURN queue_seek(queue => queue_name::text, consumer_group => consumer_group, partition => partition::text, to_position => to_position,
@@ -1937,7 +1942,8 @@ Returns the number of these messages.
 Other retries keep their waits, and a pause of queue_pause stays.
 Errors: 42704, 42501 (neither owner nor privilege manage), 22004, 25006.';
 
-CREATE FUNCTION queue_purge(queue_name qlog_queue, partition qlog_key DEFAULT NULL::text) RETURNS bigint
+CREATE FUNCTION queue_purge(queue_name qlog_queue, partition qlog_key DEFAULT pg_catalog.current_setting('qlog.omitted'))
+RETURNS bigint
 RETURN queue_purge(queue => queue_name::text, partition => partition::text);
 COMMENT ON FUNCTION queue_purge(qlog_queue, qlog_key) IS
 'Overload: converts its arguments and calls queue_purge, which needs the privilege EXECUTE too.';

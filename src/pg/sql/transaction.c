@@ -23,6 +23,7 @@
 #include "pg/base/compat.h"
 #include "pg/base/jsonb_array.h"
 #include "pg/base/jsonb_text.h"
+#include "pg/base/omitted.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
 #include "pg/message/lease.h"
@@ -33,6 +34,7 @@
 #include "core/base/json.h"
 
 PG_FUNCTION_INFO_V1(queue_transaction);
+PG_FUNCTION_INFO_V1(queue_transaction_3_0);
 
 /* Members that an operation may have. */
 typedef enum Member
@@ -79,6 +81,7 @@ typedef struct Operation
 	uint32		given;			/* bit per member that is there and not null */
 	uint32		present;		/* bit per member that is there */
 	JsonPart	members[MEMBER_COUNT];
+	QlogOmission omission;
 } Operation;
 
 /* The member message_ids while it is converted. */
@@ -95,6 +98,7 @@ typedef struct Transaction
 	int			number;			/* of the current operation */
 	MemoryContext each;			/* reset after each operation */
 	QlogJsonbArray results;
+	QlogOmission omission;
 } Transaction;
 
 static _Noreturn void transaction_refuse(const Operation *operation, const char *detail);
@@ -301,9 +305,16 @@ transaction_stage_ack(const Operation *operation)
 {
 	uint64		lease = transaction_lease_member(operation);
 	bool		by_id = transaction_has_member(operation, MEMBER_MESSAGE_IDS);
-	int64		n = qlog_lease_ack_all(lease, by_id, by_id ? transaction_ids_member(operation) : (Datum) 0,
-									   psprintf("Operation %d", operation->number));
+	bool		is_null = !by_id && (operation->present & (1u << MEMBER_MESSAGE_IDS)) != 0;
+	int64		n;
 
+	if (is_null && operation->omission != QLOG_OMITTED_IS_NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
+				 errmsg("member \"message_ids\" must not be null"),
+				 errhint("Omit the member to mean all messages of the lease. To acknowledge none, omit the operation.")));
+	n = qlog_lease_ack_all(lease, by_id, by_id ? transaction_ids_member(operation) : (Datum) 0,
+						   psprintf("Operation %d", operation->number));
 	return psprintf("{\"op\": \"ack\", \"acked\": " INT64_FORMAT "}", n);
 }
 
@@ -336,7 +347,8 @@ static void
 transaction_run_operation(void *arg, size_t offset, size_t len)
 {
 	Transaction *transaction = arg;
-	Operation	operation = {.number = transaction->number, .text = transaction->text +offset, .key = MEMBER_COUNT};
+	Operation	operation = {.number = transaction->number, .text = transaction->text +offset, .key = MEMBER_COUNT,
+		.omission = transaction->omission};
 	ErrorContextCallback context = {error_context_stack, transaction_name_operation, &operation.number};
 	MemoryContext caller = MemoryContextSwitchTo(transaction->each);
 	char	   *result;
@@ -354,10 +366,10 @@ transaction_run_operation(void *arg, size_t offset, size_t len)
 }
 
 /* Stage a JSON array of operations in order, and return the array of their results. */
-Datum
-queue_transaction(PG_FUNCTION_ARGS)
+static Datum
+transaction_run(FunctionCallInfo fcinfo, QlogOmission omission)
 {
-	Transaction transaction = {0};
+	Transaction transaction = {.omission = omission};
 	text	   *operations;
 	int			len;
 
@@ -376,4 +388,17 @@ queue_transaction(PG_FUNCTION_ARGS)
 		qlog_arg_invalid("operations", "It must be a JSON array of objects.");
 	MemoryContextDelete(transaction.each);
 	PG_RETURN_JSONB_P(qlog_jsonb_array_end(&transaction.results));
+}
+
+/* The declarations before 3.0 call this. */
+Datum
+queue_transaction(PG_FUNCTION_ARGS)
+{
+	return transaction_run(fcinfo, QLOG_OMITTED_IS_NULL);
+}
+
+Datum
+queue_transaction_3_0(PG_FUNCTION_ARGS)
+{
+	return transaction_run(fcinfo, QLOG_OMITTED_IS_MARKED);
 }

@@ -95,7 +95,8 @@ async function finish(round) {
   await qlog.resumeQueue(db, PAUSED);
   assert.equal(await qlog.jobSend(db, LONG, ids.waiting, 'go', round), 'sent');
   see(round, 'mended');
-  assert.equal(await qlog.redrive(db, FRAGILE), 2);
+  const dead = (await qlog.deadLetters(db, FRAGILE)).map((letter) => letter.message_id);
+  assert.equal(await qlog.redrive(db, FRAGILE, { ids: dead }), 2);
 
   await assert.rejects(qlog.push(db, UNIQUE, [round, 'twin'], { dedupId: round, onDuplicate: 'error' }), { code: '23505' });
   await qlog.pushBatch(db, UNIQUE, [[round, 'final']], { dedupIds: [round], onDuplicate: 'replace' });

@@ -120,7 +120,8 @@ def finish(number):
     qlog.resume_queue(db, PAUSED)
     assert qlog.job_send(db, LONG, ids["waiting"], "go", number) == "sent"
     seen.add((number, "mended"))
-    assert qlog.redrive(db, FRAGILE) == 2
+    dead = [letter.message_id for letter in qlog.dead_letters(db, FRAGILE)]
+    assert qlog.redrive(db, FRAGILE, dead) == 2
 
     try:
         qlog.push(db, UNIQUE, [number, "twin"], dedup_id=number, on_duplicate="error")

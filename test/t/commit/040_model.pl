@@ -732,7 +732,7 @@ sub do_purge
 	my ($client, $queue) = @_;
 	return if $client->{tx};
 	my $partition = pick(undef, undef, '', 'a', 'b');
-	my $sql = "select queue_purge('$name{$queue}', " . literal($partition) . ')';
+	my $sql = "select queue_purge('$name{$queue}'" . (defined $partition ? ', ' . literal($partition) : '') . ')';
 	my @partitions = defined $partition ? $partition : ('', 'a', 'b');
 
 	return waits_at_commit($client, 'purge', $sql) if locked($client, $queue, map { "partition $_" } @partitions);

@@ -94,12 +94,12 @@ foreach my $call ('queue_purge(QUEUE, KEY)', "queue_seek(QUEUE, '', KEY, to_end 
 	run($holder, $lock_a);
 	run($two, 'select ' . $call =~ s/KEY/'b'/r);
 	is(run($two, "select count(*) from ROWS and partition = 'b'"), 0, "$call passes the lock on another key");
-	foreach my $key ("'a'", 'null')
+	foreach my $form ($call =~ s/KEY/'a'/r, $call =~ s/, KEY//r)
 	{
-		run($two, "begin; select " . $call =~ s/KEY/$key/r);
-		is(run($two, "set local statement_timeout = '50ms'; commit"), '57014', "with $key its COMMIT waits, until statement_timeout");
+		run($two, "begin; select $form");
+		is(run($two, "set local statement_timeout = '50ms'; commit"), '57014', "with $form its COMMIT waits, until statement_timeout");
 	}
-	blocks($two, 'select ' . $call =~ s/KEY/null/r);
+	blocks($two, 'select ' . $call =~ s/, KEY//r);
 	is(run($three, "delete from ROWS and partition = 'c' returning partition"), 'c', 'its wait holds up no DELETE');
 	run($holder, 'commit');
 	is($two->result->{error}, undef, 'it commits after the lock');

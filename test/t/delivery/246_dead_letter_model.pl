@@ -82,14 +82,14 @@ sub do_remove
 	foreach (0 .. rand 1.5)
 	{
 		my %named = rand() < 0.6 ? (map { $_->[1] => 1 } grep { rand() < 0.3 } @{ $letters{$group} }) : ();
-		my $ids = %named ? "'{" . join(',', shuffle sort keys %named) . "}'" : 'null';
+		my $ids = %named ? ", '{" . join(',', shuffle sort keys %named) . "}'" : '';
 		my @taken = grep { !%named || $named{ $_->[1] } } @left;
 		my ($batch, $only) = (1 + int rand 8, rand() < 0.6 ? 'true' : 'false');
 		my $purges = rand() < (%named ? 0.5 : 0.15);
 
 		splice @taken, $batch if !$purges && @taken > $batch;
-		agree(run($purges ? "select queue_purge_dead('q', '$group'" . (%named ? ", $ids)" : ')')
-			: "select queue_redrive('q', '$group', $batch, $ids, only_group => $only)")->[0][0],
+		agree(run($purges ? "select queue_purge_dead('q', '$group'$ids)"
+			: "select queue_redrive('q', '$group', $batch$ids, only_group => $only)")->[0][0],
 			scalar @taken, 'a removal');
 		$done{ $purges ? 'purged' : "redriven $only" } += @taken;
 		my %gone = map { $_ => 1 } @taken;

@@ -214,6 +214,7 @@ runTests({
     await assert.rejects(ensureQueue(db, undefined), /must be a string/);
     await assert.rejects(pauseQueue(db, queue, { side: 'left' }), { code: '22023' });
     await assert.rejects(redrive(db, queue, { ids: null }), /must be an array/);
+    await assert.rejects(redrive(db, queue, { ids: undefined }), /omit it/);
     await assert.rejects(redrive(db, queue, { id }), /unknown options: id/);
     await assert.rejects(jobReschedule(db, queue, id, {}), /either/);
     await assert.rejects(jobReschedule(db, queue, id, { at: new Date(), delay: '1 s' }), /either/);

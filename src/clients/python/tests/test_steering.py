@@ -202,6 +202,8 @@ def test_mistakes():
         qlog_pg.job_reschedule(_db, queue, job, at=datetime(2100, 1, 1))
     with pytest.raises(TypeError, match="list of ids"):
         qlog_pg.redrive(_db, queue, str(job))
+    with pytest.raises(TypeError, match="omit it"):
+        qlog_pg.redrive(_db, queue, None)
     with pytest.raises(TypeError, match="create must be"):
         Handler(print, create="yes")
     with pytest.raises(ValueError, match="only one handler"):
