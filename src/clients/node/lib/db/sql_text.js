@@ -5,7 +5,7 @@ const COMMENT = /\/\*.*?\*\/|--[^\n]*/gs;
 const QUOTED_OR_COMMENT = new RegExp(
   [
     String.raw`\be'(?:[^'\\]|\\.|'')*'`, // a string with escapes
-    "'[^']*'",
+    "(?:'[^']*')+",
     '"[^"]*"',
     String.raw`(?<![\w$])(\$(?:[a-z_]\w*)?\$).*?\1`, // a string between dollars
     COMMENT.source,
@@ -16,9 +16,16 @@ const FUNCTION_BODY = /\bbegin\s+atomic\b.*?;\s*end\b/gis;
 const ENDS_TRANSACTION = /^(?:commit|end|abort|rollback(?!\s+(?:(?:work|transaction)\s+)?to\b))\b/i;
 const SET = String.raw`\s*(?:re)?set\s+(?!local\b|transaction|constraints\b)\S`;
 const SETS = new RegExp(`(?:^|;)${SET}`, 'i');
-const SETS_IN_DO = new RegExp(
-  String.raw`^\s*do\b.*(?:\b(?:begin|then|else|loop)|[;'])${SET}`,
-  'is',
+const DO = /(?:^|;)\s*do\b[^;]*/gi;
+const SETS_IN_CODE = new RegExp(String.raw`(?:\b(?:begin|then|else|loop)\b|;)${SET}`, 'i');
+const OPENING = String.raw`(?:e?'|\$\w*\$)`; // of a string
+const STRING = new RegExp(String.raw`^(${OPENING})(.*)(?:'|\1)$`, 'is');
+
+// A string is a command only after EXECUTE, or if it is assigned for a later EXECUTE.
+const RUNS = /\bexecute\b|:=(?=.*\bexecute\b)/gis;
+const COMMAND_SETS = new RegExp(
+  String.raw`^[\s(]*(?:format\s*\(\s*)?${OPENING}(?:[^']*;)?${SET}`,
+  'i',
 );
 const SET_CONFIG = /\bset_config"?\s*\(.*?,\s*'?(true|t|on|false|f|off|\$\d+)'?(?:::\w+)?\s*\)/gis;
 
@@ -39,12 +46,36 @@ function masked(sql) {
 }
 
 /**
+ * Yields the code of each DO, which is in a string.
+ * @param {string} sql
+ */
+function* codeOfBlocks(sql) {
+  for (const { 0: block, index } of masked(sql).matchAll(DO)) {
+    for (const [part] of sql.slice(index, index + block.length).matchAll(QUOTED_OR_COMMENT)) {
+      const [, opening, code] = STRING.exec(part) ?? [];
+      if (opening) yield opening.startsWith('$') ? code : code.replaceAll("''", "'");
+    }
+  }
+}
+
+/**
+ * Has this PL/pgSQL a SET, as a statement or as a command that it runs?
+ * @param {string} code
+ */
+function codeSets(code) {
+  const commands = [...masked(code).matchAll(RUNS)].map((at) =>
+    code.slice(at.index + at[0].length),
+  );
+  return SETS_IN_CODE.test(masked(code)) || commands.some((command) => COMMAND_SETS.test(command));
+}
+
+/**
  * Does a query show that it changes a setting of the session? What a function does stays unseen.
  * @param {string} sql
  * @param {unknown[]} values
  */
 function setsSession(sql, values) {
-  if (SETS.test(masked(sql)) || SETS_IN_DO.test(sql)) return true;
+  if (SETS.test(masked(sql)) || [...codeOfBlocks(sql)].some(codeSets)) return true;
   // The last argument of set_config() says whether the change ends with the transaction.
   return [...sql.matchAll(SET_CONFIG)].some(([, isLocal]) => {
     const value = isLocal.startsWith('$') ? values[Number(isLocal.slice(1)) - 1] : isLocal;
