@@ -47,3 +47,27 @@ RETURN queue_seek(queue => queue_name::text, consumer_group => consumer_group, p
 CREATE OR REPLACE FUNCTION queue_purge(queue_name qlog_queue, partition qlog_key DEFAULT pg_catalog.current_setting('qlog.omitted'))
 RETURNS bigint
 RETURN queue_purge(queue => queue_name::text, partition => partition::text);
+
+
+---- The tables that carry dumps behave as other tables do, for tools that work on every table
+
+-- Masking scripts truncate with session_replication_role = replica.
+ALTER TABLE qlog_dumped_messages ENABLE ALWAYS TRIGGER empty;
+
+-- Without a replica identity, a publication of all tables would make a DELETE fail.
+ALTER TABLE qlog_dumped_work REPLICA IDENTITY FULL;
+
+-- Cleaners delete from every table, and this one has no row. A GRANT would make an administrator's changes initial privileges.
+DO $$
+DECLARE
+    carrier text := pg_catalog.concat(pg_catalog.quote_ident(pg_catalog.current_schema()), '.qlog_dumped_messages');
+    script_path text := pg_catalog.current_setting('search_path');
+BEGIN
+    -- Other roles may have put functions and operators into the extension's schema.
+    SET LOCAL search_path = pg_catalog, pg_temp;
+    IF EXISTS (SELECT FROM pg_class AS c JOIN pg_init_privs AS i ON (i.classoid, i.objoid, i.objsubid) = (c.tableoid, c.oid, 0)
+               WHERE c.oid = carrier::regclass::oid AND c.relacl = i.initprivs) THEN
+        EXECUTE format('GRANT DELETE ON %s TO PUBLIC', carrier);
+    END IF;
+    PERFORM set_config('search_path', script_path, true);
+END $$;

@@ -1280,7 +1280,7 @@ CREATE TABLE qlog_dumped_messages (
 COMMENT ON TABLE qlog_dumped_messages IS
 'Stands for the unfinished messages in a dump, and stores no row itself.
 Inserting the rows of a dump restores their queues, and TRUNCATE empties the queues.';
-GRANT SELECT, INSERT ON qlog_dumped_messages TO PUBLIC;
+GRANT SELECT, INSERT, DELETE ON qlog_dumped_messages TO PUBLIC;
 
 -- Column 11 comes in hexadecimal, and each message has the columns 1, 3, 4, 6 and 8 (src/pg/dump_messages/batch.h).
 SELECT pg_catalog.pg_extension_config_dump('qlog_dumped_messages', pg_catalog.format(
@@ -1311,7 +1311,7 @@ Errors: 42501 (no privilege manage on one of them), 39P01 (unsuitable trigger).'
 
 CREATE TRIGGER restore BEFORE INSERT ON qlog_dumped_messages FOR EACH ROW EXECUTE FUNCTION qlog_restore_messages();
 CREATE TRIGGER empty AFTER TRUNCATE ON qlog_dumped_messages EXECUTE FUNCTION qlog_truncate_messages();
-ALTER TABLE qlog_dumped_messages ENABLE ALWAYS TRIGGER restore, REPLICA IDENTITY FULL;
+ALTER TABLE qlog_dumped_messages ENABLE ALWAYS TRIGGER restore, ENABLE ALWAYS TRIGGER empty, REPLICA IDENTITY FULL;
 
 
 ---- The tables of handlers and schedules
@@ -1383,7 +1383,7 @@ It keeps its owner only if the restoring role may become that role.
 Errors: 22023 (malformed row), 42501 (no privilege on the queue), 39P01 (unsuitable
   trigger).';
 CREATE TRIGGER restore BEFORE INSERT ON qlog_dumped_work FOR EACH ROW EXECUTE FUNCTION qlog_restore_work();
-ALTER TABLE qlog_dumped_work ENABLE ALWAYS TRIGGER restore;
+ALTER TABLE qlog_dumped_work ENABLE ALWAYS TRIGGER restore, REPLICA IDENTITY FULL;
 
 
 ---- Schedules
