@@ -6,6 +6,12 @@
 
 CREATE OR REPLACE FUNCTION queue_transaction(operations qlog_json) RETURNS jsonb
 AS 'MODULE_PATHNAME', 'queue_transaction_3_0' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_transaction(qlog_json) IS
+'Runs a JSON array of pushes and acks on any queues, which take effect together at
+  COMMIT.
+Returns an array with one result for each operation.
+Errors: 22023 (malformed operation), 23505 (a dedup id was pushed before), QL001 (a
+  lease is gone or lacks a named message), 22004, and those of queue_push and queue_ack.';
 
 CREATE OR REPLACE FUNCTION queue_seek(queue text, consumer_group text, partition text DEFAULT pg_catalog.current_setting('qlog.omitted'),
                            to_position bigint DEFAULT NULL, to_time timestamptz DEFAULT NULL, to_end boolean DEFAULT false) RETURNS void

@@ -302,7 +302,7 @@ COMMENT ON FUNCTION queue_transaction(qlog_json) IS
   COMMIT.
 Returns an array with one result for each operation.
 Errors: 22023 (malformed operation), 23505 (a dedup id was pushed before), QL001 (a
-  lease is gone or lacks a named message), and those of queue_push and queue_ack.';
+  lease is gone or lacks a named message), 22004, and those of queue_push and queue_ack.';
 
 CREATE FUNCTION qlog_copy_handler() RETURNS fdw_handler
 AS 'MODULE_PATHNAME', 'qlog_copy_handler' LANGUAGE C VOLATILE PARALLEL UNSAFE;
