@@ -139,7 +139,7 @@ SELECT partition, next_position - first_position BETWEEN 8 AND 11 AS its_share, 
 -- A transaction that is larger goes as a whole, but not before there is something newer.
 SELECT count(queue_push('bytes', noise(10000)::json, partition => 'even')) FROM generate_series(1, 30);
 CALL waits('bytes', 30);
-SELECT queue_set('bytes', 'retention_bytes', '0');
+SELECT queue_set('bytes', 'retention_bytes', '1');
 SELECT queue_push('bytes', '1') IS NOT NULL AS newer;
 CALL waits('bytes', 0);
 SELECT ready, removed_unread FROM qlog_stat_queues WHERE queue = 'bytes';

@@ -2,12 +2,14 @@
 \pset format unaligned
 \pset tuples_only on
 
--- A retention of 0.
-SELECT queue_create('zero', '{"retention": "0", "retention_bytes": 0}');
-SELECT queue_set('zero', 'lease', '1 min'), queue_set('zero', 'retention', '1 h'), queue_set('zero', 'retention_bytes', 'none'),
-	queue_set('zero', 'consumed_retention', '0');
+-- A retention of 0 is even refused.
+SELECT queue_create('zero', '{"retention": "0"}');
+SELECT queue_declare('zero', '{"retention_bytes": 0}');
+SELECT queue_create('zero', '{"retention": "1 h", "retention_bytes": "1 GB"}');
 SELECT queue_set('zero', 'retention', '0 s');
 SELECT queue_set('zero', 'retention_bytes', 0);
+SELECT queue_set('zero', 'retention', 'none'), queue_set('zero', 'retention_bytes', 'none'), queue_set('zero', 'consumed_retention', '0');
+SELECT options FROM qlog_queues WHERE queue = 'zero';
 
 -- A producer came first. Only the options that the call names are compared, by their values.
 SELECT queue_push('mail', '1') IS NOT NULL;

@@ -46,7 +46,7 @@ like($dom, qr{<button>&lt;/script&gt;&lt;img src=x&gt;</button>}, 'a name is onl
 $dom = rendered($node, q{for (const button of ['td button', 'header button']) document.querySelector(button).click(); pointTo(0)});
 like($dom, qr{class="dark".*Messages of orders.*orders</span><b>0</b>}s, 'the theme, a queue and a moment can be chosen');
 
-$node->sql(q{select queue_create('brief', '{"retention": "0"}');
+$node->sql(q{select queue_create('brief', '{"retention": "1 us"}');
 	select queue_push('small', '1'), queue_push('brief', '1'); alter system set qlog.retention_naptime = '100ms'; select pg_reload_conf()});
 $node->poll_sql(q{select removed_unread = 1 from qlog_stat_queues where queue = 'brief'});
 $node->sql(q{select queue_set('brief', 'retention', '1 day'), queue_set('small', 'max_bytes', '1'), queue_purge_dead('orders')});

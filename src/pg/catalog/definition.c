@@ -192,7 +192,7 @@ qlog_definition_groups(const QlogQueue *queue)
 List *
 qlog_definition(const QlogQueue *queue, List *groups)
 {
-	Datum		options = DirectFunctionCall1(jsonb_out, qlog_options_show(&queue->options));
+	Datum		options = DirectFunctionCall1(jsonb_out, qlog_options_show_settable(&queue->options));
 	const char *paused = qlog_paused_side(queue->flags);
 	List	   *calls = qlog_definition_add(NIL, "queue_create", DatumGetCString(options), NULL);
 

@@ -31,15 +31,21 @@ extern void qlog_options_check(const QcOptions *options);
 extern void qlog_options_inherit(QcOptions *options);
 
 /*
- * Warn if a retention has become 0, which is easily taken for "no limit", or if retry_delay is now cut short.
+ * Raise 22023 if a retention has become 0, which is easily taken for "no limit". Warn if retry_delay is now cut short.
  * A new queue has no `before`.
  */
-extern void qlog_options_warn_of_surprises(const QcOptions *before, const QcOptions *after);
+extern void qlog_options_check_change(const QcOptions *before, const QcOptions *after);
 
 /* Warn if a queue that exists lacks values that were set in `wanted`. */
 extern void qlog_options_warn_of_ignored(QlogName name, const QcOptions *wanted, const QcOptions *kept);
 
 /* The options that were set, as a jsonb datum. */
 extern Datum qlog_options_show(const QcOptions *options);
+
+/* The same for a call that sets them again. A retention of 0 becomes the least that can be set, which has the same effect. */
+extern Datum qlog_options_show_settable(const QcOptions *options);
+
+/* The same from text to text, for the options in a dump. The errors are those of parsing. */
+extern char *qlog_options_make_settable(const char *json);
 
 #endif							/* QLOG_CATALOG_OPTIONS_H */

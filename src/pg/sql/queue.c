@@ -58,7 +58,7 @@ queue_create(PG_FUNCTION_ARGS)
 	qlog_acl_check_create(name);
 	if (qlog_queue_lock_free_name(name))
 	{
-		qlog_options_warn_of_surprises(NULL, &options);
+		qlog_options_check_change(NULL, &options);
 		qlog_create_queue(name, &options);
 		PG_RETURN_BOOL(true);
 	}
@@ -90,7 +90,7 @@ queue_declare(PG_FUNCTION_ARGS)
 
 		qc_options_default(&options);
 		qlog_options_parse(PG_GETARG_JSONB_P(ARG_OPTIONS), &options);
-		qlog_options_warn_of_surprises(NULL, &options);
+		qlog_options_check_change(NULL, &options);
 		qlog_queue_create_for_push(name, &options);
 	}
 	PG_RETURN_DATUM(PG_GETARG_DATUM(ARG_QUEUE));

@@ -228,7 +228,7 @@ runTests({
 
   async 'only a change of an option needs the privilege manage'(queue) {
     const options = { lease: '2 min', maxBytes: '1 MB', ordered: 'yes' };
-    await ensureQueue(db, queue, { ...options, retentionBytes: 0 });
+    await ensureQueue(db, queue, { ...options, retentionBytes: 1 });
     await sql("SELECT qlog.queue_grant($1, 'tenant', 'pop')", queue);
     const pool = new Pool();
     const client = await pool.connect();

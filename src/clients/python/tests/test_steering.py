@@ -177,7 +177,7 @@ def test_the_same_options_can_be_ensured_again():
 def test_only_a_change_of_an_option_needs_the_privilege_manage():
     queue = new_name()
     options = {"lease": "2 min", "delay": timedelta(hours=1), "max_bytes": "1 MB", "ordered": "yes"}
-    ensure_queue(_db, queue, **options, retention_bytes=0)
+    ensure_queue(_db, queue, **options, retention_bytes=1)
     sql("SELECT qlog.queue_grant(%s, 'tenant', 'pop')", queue)
     with _db.transaction(force_rollback=True):
         sql("SET LOCAL ROLE tenant")
