@@ -8,11 +8,13 @@
 #include "access/htup_details.h"
 #include "access/table.h"
 #include "access/tableam.h"
+#include "access/xact.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_foreign_table.h"
 #include "commands/defrem.h"
 #include "foreign/foreign.h"
 #include "miscadmin.h"
+#include "storage/proc.h"
 
 #include "pg/base/compat.h"
 #include "pg/base/settings.h"
@@ -22,6 +24,9 @@
 
 static uint64 restore_number = 0;
 
+/* The transaction in which the session's last restore has begun. */
+static LocalTransactionId begun_in = InvalidLocalTransactionId;
+
 void
 qlog_restore_note_statement(const Node *statement)
 {
@@ -30,7 +35,10 @@ qlog_restore_note_statement(const Node *statement)
 
 	/* Every dump sets this at its beginning, and only there. */
 	if (setting != NULL && strcmp(setting, "check_function_bodies") == 0)
+	{
 		restore_number++;
+		begun_in = QLOG_MY_LXID;
+	}
 
 	/* A dump's COPY is a plain FROM stdin, so any other one is a load that follows the restore. */
 	if (copy != NULL && (copy->options != NIL || copy->filename != NULL || copy->whereClause != NULL || copy->attlist == NIL))
@@ -41,6 +49,12 @@ uint64
 qlog_restore_number(void)
 {
 	return restore_number;
+}
+
+bool
+qlog_restore_is_one_transaction(void)
+{
+	return IsTransactionBlock() && (!qlog_restore_is_running() || begun_in == QLOG_MY_LXID);
 }
 
 static bool

@@ -26,6 +26,12 @@ extern void qlog_restore_note_statement(const Node *statement);
 /* Return a number that changes whenever this session may have begun or ended a restore. */
 extern uint64 qlog_restore_number(void);
 
+/*
+ * Do the rows of all tables commit together? pg_restore --transaction-size sends BEGIN too, but only after the settings
+ * with which a dump begins.
+ */
+extern bool qlog_restore_is_one_transaction(void);
+
 /* Call this before each push of a dumped message. It lifts no limit that the current role could not lift itself. */
 extern void qlog_restore_before_message(QlogName name);
 

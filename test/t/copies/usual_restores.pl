@@ -37,7 +37,7 @@ subtest '--disable-triggers' => sub {
 	is(in_db('untriggered', $counts), '5|5', 'it brings rows and jobs');
 	is( in_db(
 			'untriggered', q{select string_agg(distinct tgenabled::text, '') from pg_trigger
-			where tgname <> 'empty' and tgrelid in ('qlog_dumped_queues'::regclass, 'qlog_dumped_messages'::regclass)}),
+			where tgrelid in ('qlog_dumped_queues'::regclass, 'qlog_dumped_messages'::regclass)}),
 		'A', 'the triggers still fire in every session');
 	like(
 		run_tool($node, qw(psql -XU web untriggered -c), 'alter table qlog_dumped_messages disable trigger all')->{errors},
@@ -115,6 +115,12 @@ subtest 'a handler of the target' => sub {
 	is(restore('early', '-1', @messages_only)->{errors}, '', 'the hint finishes it');
 	is(restore(migrated('atomic', sprintf $handler, ''), qw(-a -1))->{errors}, '', 'a single transaction is safe');
 	ok($node->poll_query_until($_, 'select bool_and(is_mailed) from orders'), "$_: each job finds its row") foreach qw(early atomic);
+
+	# pg_restore --transaction-size begins its first transaction after the settings, and commits after each few tables.
+	my $script = run_tool($node, qw(pg_dump -a shop))->{output};
+	my $in_parts = $script =~ s/^(COPY .*?^\\\.\n)/BEGIN;\n$1COMMIT;\n/msgr;
+	like(run_tool($node, qw(psql -X), migrated('parts', sprintf $handler, ''), \$in_parts)->{errors}, $refusal, 'a transaction for each table is not');
+	unlike(run_tool($node, qw(psql -X -1), migrated('scripted', sprintf $handler, ''), \$script)->{errors}, qr/ERROR/, 'one around the whole script is');
 	is(restore(migrated('manual', sprintf $handler, ', workers => 0'), '-a')->{errors}, '', 'a handler without workers is no obstacle');
 	is(restore(migrated('paused', sprintf($handler, '') . q{select queue_pause('mail', 'pop')}), '-a')->{errors}, '', 'nor is a paused queue');
 };
