@@ -76,8 +76,8 @@ locks_add_members(List *relations, Oid extension)
  * Return the relations of qlog, qlog_jobs and qlog_dump_messages, on which only the owner may take
  * a strong lock. The list is valid until the next call.
  *
- * The extensions pgmq and qlog_router are left out. A role can lock their tables only after an
- * explicit grant, and the functions of qlog_router themselves lock one of its tables.
+ * Of pgmq, only the table on which all roles have DELETE is added. A role can lock its other tables, and those of
+ * qlog_router, only after an explicit grant, and the functions of qlog_router themselves lock one of its tables.
  */
 static const List *
 locks_list_guarded(void)
@@ -89,8 +89,11 @@ locks_list_guarded(void)
 	if (listed_at != changes)
 	{
 		List	   *relations = locks_add_members(qlog_two_phase_relations(), qlog_extension_oid());
+		Oid			of_pgmq = get_relname_relid(QLOG_DUMPED_MESSAGES, get_namespace_oid("pgmq", true));
 		MemoryContext caller;
 
+		if (OidIsValid(of_pgmq) && qlog_extensions_have(RelationRelationId, of_pgmq))
+			relations = lappend_oid(relations, of_pgmq);
 		relations = locks_add_members(relations, get_extension_oid("qlog_jobs", true));
 		relations = locks_add_members(relations, get_extension_oid("qlog_dump_messages", true));
 		caller = MemoryContextSwitchTo(CacheMemoryContext);

@@ -7,6 +7,7 @@
 #include "access/xact.h"
 #include "catalog/pg_class.h"
 #include "executor/spi.h"
+#include "replication/logicalworker.h"
 #include "utils/builtins.h"
 #include "utils/rel.h"
 
@@ -89,6 +90,9 @@ qlog_truncate_messages(PG_FUNCTION_ARGS)
 	uint64	   *ids;
 	uint32		n;
 
+	/* A subscriber never gets the publisher's messages, so those in its queues are its own. */
+	if (IsLogicalWorker())
+		return PointerGetDatum(NULL);
 	qlog_enter("TRUNCATE");
 	ids = qlog_list_visible(&n);
 	(void) SPI_connect();

@@ -31,7 +31,7 @@ foreach my $database (qw(new updated))
 		select pgmq.enable_notify_insert('Mixed', 0); grant usage on schema pgmq to alice, app; grant select on pgmq.q_p, pgmq.a_p to app});
 	is(result(q{select pgmq.archive('p', 1); select queue_length from pgmq.metrics('p')}), 't 2', "$database: it works before any update");
 	$db->value('alter extension pgmq update');
-	is(result(q{select extversion from pg_extension where extname = 'pgmq'}), '1.13.1-2', "$database: the version");
+	is(result(q{select extversion from pg_extension where extname = 'pgmq'}), '1.13.1-3', "$database: the version");
 	$db->value(q{select pgmq.create('later'); select pgmq.send('later', '1')});
 
 	is(as_role('exporter', $_), '42501', "$database: pg_monitor may not $_")
