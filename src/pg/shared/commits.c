@@ -4,9 +4,14 @@
  */
 #include "pg/shared/commits.h"
 
+#include "miscadmin.h"
+#include "storage/proc.h"
+
+#include "pg/base/compat.h"
 #include "pg/shared/shmem.h"
 
 QlogCommits *qlog_commits;
+uint64	   *qlog_commits_lost;
 
 /* This process's last transaction that moved messages. A large one has their copies in later entries. */
 static uint64 moving_xid;
@@ -14,15 +19,19 @@ static uint64 moving_xid;
 Size
 qlog_commits_size(void)
 {
-	return QLOG_COMMITS_RINGS * sizeof(QlogCommits);
+	return QLOG_COMMITS_RINGS * sizeof(QlogCommits) + MaxBackends * sizeof(uint64);
 }
 
 void
 qlog_commits_init(void *block, bool fresh)
 {
 	qlog_commits = block;
-	for (int i = 0; fresh && i < QLOG_COMMITS_RINGS; i++)
+	qlog_commits_lost = (uint64 *) &qlog_commits[QLOG_COMMITS_RINGS];
+	if (!fresh)
+		return;
+	for (int i = 0; i < QLOG_COMMITS_RINGS; i++)
 		memset(&qlog_commits[i], 0, offsetof(QlogCommits, slots));
+	memset(qlog_commits_lost, 0, MaxBackends * sizeof(uint64));
 }
 
 static void
@@ -30,14 +39,11 @@ commits_add(QlogCommits *ring, const QlogCommit *commit)
 {
 	QlogCommit *slot = &ring->slots[ring->count % QLOG_COMMITS];
 
-	if (ring->count++ >= QLOG_COMMITS)
-	{
-		if (slot->xid != ring->lost_xid)
-			ring->others_lost_at = ring->lost_at;
-		ring->lost_xid = slot->xid;
-		ring->lost_at = slot->settled_at;
-	}
+	if (ring->count++ >= QLOG_COMMITS && slot->xid != 0)
+		qlog_commits_lost[slot->process] = slot->xid;
 	*slot = *commit;
+	slot->process = QLOG_PROC_NUMBER();
+	Assert(slot->xid == 0 || slot->process < MaxBackends);
 }
 
 void

@@ -25,6 +25,7 @@ typedef struct QlogCommit
 	uint64		xid;			/* with its epoch; 0 if the messages have fallen due */
 	uint16		count;			/* 0 for added messages */
 	bool		moves;			/* some of the added ones may be copies of older messages */
+	int			process;		/* the number of the one that has committed xid */
 } QlogCommit;
 
 /* A ring. Slot n is at n modulo its size. */
@@ -32,9 +33,6 @@ typedef struct QlogCommits
 {
 	uint64		count;			/* slots ever written */
 	uint64		longest;		/* the greatest difference of settled_at and seq so far */
-	uint64		lost_xid;		/* of the newest slot that was overwritten */
-	uint64		lost_at;		/* its settled_at */
-	uint64		others_lost_at; /* the same for the newest such slot of another transaction */
 	QlogCommit	slots[QLOG_COMMITS];
 } QlogCommits;
 
@@ -46,6 +44,12 @@ enum
 };
 
 extern QlogCommits *qlog_commits;	/* an array of these */
+
+/*
+ * For each of the MaxBackends process numbers, the xid of its newest slot that was overwritten, or 0. A process commits
+ * one transaction after another, so a snapshot that sees these transactions sees those of all overwritten slots.
+ */
+extern uint64 *qlog_commits_lost;
 
 extern Size qlog_commits_size(void);
 extern void qlog_commits_init(void *block, bool fresh);
