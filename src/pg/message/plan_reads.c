@@ -14,6 +14,7 @@
 #include "miscadmin.h"
 #include "nodes/nodeFuncs.h"
 #include "parser/parsetree.h"
+#include "utils/fmgroids.h"
 #include "utils/rel.h"
 #include "utils/syscache.h"
 
@@ -22,7 +23,36 @@ typedef struct Search
 {
 	Oid			pop;
 	List	   *range_table;
+	bool		is_built_in;	/* it depends on no relation, and on no other function than the
+								 * pop and built-in ones */
 } Search;
+
+/* These read a large object, or run a query, with the snapshot of the statement that calls them. */
+static bool
+reads_in_built_in(Oid function)
+{
+	switch (function)
+	{
+		case F_LO_OPEN:
+		case F_LO_GET_OID:
+		case F_LO_GET_OID_INT8_INT4:
+		case F_LO_EXPORT:
+		case F_QUERY_TO_XML:
+		case F_QUERY_TO_XML_AND_XMLSCHEMA:
+		case F_TABLE_TO_XML:
+		case F_TABLE_TO_XML_AND_XMLSCHEMA:
+		case F_SCHEMA_TO_XML:
+		case F_SCHEMA_TO_XML_AND_XMLSCHEMA:
+		case F_DATABASE_TO_XML:
+		case F_DATABASE_TO_XML_AND_XMLSCHEMA:
+		case F_TS_REWRITE_TSQUERY_TEXT:
+		case F_TS_STAT_TEXT:
+		case F_TS_STAT_TEXT_TEXT:
+			return true;
+		default:
+			return false;
+	}
+}
 
 /*
  * Under READ COMMITTED, a volatile function takes snapshots of its own. Under the other levels it does not, but
@@ -37,7 +67,9 @@ reads_in_function(Oid function, void *context)
 	bool		reads;
 
 	(void) context;
-	if (function < FirstNormalObjectId || (tuple = SearchSysCache1(PROCOID, ObjectIdGetDatum(function))) == NULL)
+	if (function < FirstNormalObjectId)
+		return reads_in_built_in(function);
+	if ((tuple = SearchSysCache1(PROCOID, ObjectIdGetDatum(function))) == NULL)
 		return false;
 	form = (Form_pg_proc) GETSTRUCT(tuple);
 	reads = form->provolatile == PROVOLATILE_STABLE || form->prokind == PROKIND_AGGREGATE ||
@@ -50,9 +82,31 @@ reads_in_function(Oid function, void *context)
 static bool
 reads_in_expression(Node *node, void *context)
 {
-	if (node == NULL || IsA(node, Var) || IsA(node, Const) || (IsA(node, FuncExpr) && ((FuncExpr *) node)->funcid == ((Search *) context)->pop))
+	const Search *search = context;
+
+	if (node == NULL || IsA(node, Var) || IsA(node, Const) || (IsA(node, FuncExpr) && ((FuncExpr *) node)->funcid == search->pop))
 		return false;
-	return check_functions_in_node(node, reads_in_function, NULL) || expression_tree_walker(node, reads_in_expression, context);
+
+	/* No built-in operator or cast reads rows, and finding their functions would cost lookups in the catalog. */
+	if ((IsA(node, FuncExpr) || !search->is_built_in) && check_functions_in_node(node, reads_in_function, NULL))
+		return true;
+	return expression_tree_walker(node, reads_in_expression, context);
+}
+
+/* Most columns of a pop's statement are plain ones, which need no walk. */
+static bool
+reads_in_columns(const List *columns, Search *search)
+{
+	ListCell   *cell;
+
+	foreach(cell, columns)
+	{
+		Node	   *column = (Node *) lfirst_node(TargetEntry, cell)->expr;
+
+		if (!IsA(column, Var) && reads_in_expression(column, search))
+			return true;
+	}
+	return false;
 }
 
 static bool reads_in_plan(const Plan *plan, Search *search);
@@ -151,17 +205,15 @@ reads_in_plan(const Plan *plan, Search *search)
 	if (plan == NULL)
 		return false;
 	check_stack_depth();
-	return reads_in_own_fields(plan, search) || reads_in_expression((Node *) plan->targetlist, search) || reads_in_expression((Node *) plan->qual, search) ||
+	return reads_in_own_fields(plan, search) || reads_in_columns(plan->targetlist, search) || reads_in_expression((Node *) plan->qual, search) ||
 		reads_in_plan(plan->lefttree, search) || reads_in_plan(plan->righttree, search);
 }
 
 bool
 qlog_plan_reads_rows(const PlannedStmt *statement, Oid pop)
 {
-	Search		search = {pop, statement->rtable};
+	bool		is_built_in = statement->relationOids == NIL && list_length(statement->invalItems) <= (OidIsValid(pop) ? 1 : 0);
+	Search		search = {pop, statement->rtable, is_built_in};
 
-	/* The usual plan depends on no relation, and on no function that is not built in but the pop. */
-	if (statement->relationOids == NIL && list_length(statement->invalItems) <= (OidIsValid(pop) ? 1 : 0))
-		return false;
 	return reads_in_plan(statement->planTree, &search) || reads_in_plans(statement->subplans, &search);
 }

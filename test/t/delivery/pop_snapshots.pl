@@ -17,6 +17,7 @@ $node->sql(<<~'SQL');
 	create extension pgmq;
 	create table orders (id int);
 	create table copies (payload json);
+	select lo_from_bytea(1, 'a file');
 	create function orders_seen() returns bigint language plpgsql stable as $$ begin return count(*) from orders; end $$;
 	create function orders_now() returns bigint language plpgsql as $$ begin return count(*) from orders; end $$;
 	create function see() returns trigger language plpgsql stable as $$ begin perform from orders; return new; end $$;
@@ -170,6 +171,11 @@ foreach my $case (
 	[ 'insert into watched select payload from POP returning payload', 0, 0 ],
 	[ 'insert into checked select payload from POP returning payload', 0, 0 ],
 	[ 'select payload, orders_seen() from POP', 0, 0 ],
+	[ 'select payload, now(), random(), to_json(headers) from POP', 1, 1 ],
+	[ 'select payload, lo_get(payload::text::oid) from POP', 0, 0 ],
+	[ "select payload from POP where loread(lo_open(payload::text::oid, 262144), 1) <> ''", 0, 0 ],
+	[ "select payload from POP, query_to_xml('table orders limit ' || payload, true, true, '')", 0, 0 ],
+	[ "select payload, table_to_xml('orders', true, true, '') from POP", 0, 0 ],
 	[ 'select payload, (select count(*) from orders) from POP', 0, 0 ],
 	[ 'with m as (select * from POP), u as (update orders set id = id where id = -1) select payload from m', 0, 0 ])
 {
@@ -186,6 +192,17 @@ foreach my $case (
 
 is(woken('repeatable read', 'call work(QUEUE)') . run(q{select count(*) from copies where payload::text = '"worked"'}), '1',
 	"a procedure's loop gets the message after its COMMIT");
+
+fresh();
+run('reset default_transaction_isolation');
+
+my $read_file = q{select encode(lo_get(payload::text::oid), 'escape') from queue_pop(QUEUE, wait => '5 s')};
+
+$worker->send_query(expand($read_file));
+waiters(1);
+elsewhere(q{select queue_push(QUEUE, to_json(lo_from_bytea(0, 'new file')::bigint))});
+is(column($worker->result) . '|' . run($read_file), '|new file', "a job finds its producer's large object");
+run(q{set default_transaction_isolation = 'repeatable read'});
 
 # The server cannot know that the pop's transaction will go on.
 foreach my $case ([ 'select count(*) from orders', '40001', '1' ], [ 'select 2', '1 2', '' ])
