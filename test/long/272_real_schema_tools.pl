@@ -1,5 +1,6 @@
-# Real schema tools do the same in a database with qlog, installed as the README shows, as in one without.
-# Needs: ruby-activerecord ruby-pg ruby-database-cleaner python3-alembic python3-psycopg2
+# With the manual's settings, real schema tools do the same in a database with qlog, installed as the README shows, as in one without.
+# Needs: ruby-activerecord ruby-pg ruby-database-cleaner
+# Needs from conda-forge: python=3.13 alembic=1.18.4 sqlalchemy=2.1.4 django=6.0.3 psycopg=3.2.3
 # Needs from npm: pg@8 drizzle-kit@0.31 drizzle-orm@0.44 typeorm@0.3 reflect-metadata
 
 use strict;
@@ -9,13 +10,19 @@ use IPC::Run ();
 use PostgreSQL::Test::Utils;
 use QlogNode;
 use QlogPage;
+use QlogRails;
 use Test::More;
 
-my ($install) = map { $_->{code} =~ /^(CREATE EXTENSION .*\n)/m } page_blocks('README.md', 'sh');
+plan skip_all => 'micromamba is not installed' unless $ENV{TEST_CONDA};
+
+my $install = page_installation();
+my $python = "$ENV{TEST_CONDA}/bin/python";
+my ($alembic_filter, $django_setting) = map { slurp_file("$ENV{TEST_INPUTS}/doc/howto/frameworks.md") =~ /^\| $_ \| [^`]*`(.*?)`/m } 'Alembic', "Django's `inspectdb`";
+my ($rails_filter) = QlogRails::block('ruby', 'ignore_tables') =~ /^(.*)/;
 my $node = QlogNode->started('main', extension => 0, conf => [ "listen_addresses = '127.0.0.1'", 'fsync = off' ]);
 my $dir = PostgreSQL::Test::Utils::tempdir;
 my $rails = q{require 'active_record'; ActiveRecord::Migration.verbose = false;
-	ActiveRecord::Base.establish_connection(adapter: 'postgresql', database: ENV['PGDATABASE']);};
+	ActiveRecord::Base.establish_connection(adapter: 'postgresql', database: ENV['PGDATABASE']);} . "$rails_filter\n";
 
 # From Rails 7.2 on, the dumper takes a pool.
 my $dump = q{source = ActiveRecord.version < Gem::Version.new('7.2') ? ActiveRecord::Base.connection : ActiveRecord::Base.connection_pool;
@@ -30,16 +37,20 @@ append_to_file("$dir/schema.js", q{
 my @tools = (
 	[ 'Rails', qr/create_table "users".*users\z/s, 'ruby', '-e', qq{$rails $dump eval out.string.lines.grep_v(/create_schema/).join;
 		$dump puts out.string.lines.grep(/\\S/).grep_v(/(enable_extension|create_schema) "qlog/)} ],
-	[ 'Database Cleaner', qr/^0 rows/, 'ruby', '-e', qq{$rails require 'database_cleaner'; DatabaseCleaner.clean_with(:truncation);
+	[ 'Database Cleaner', qr/^0 rows/, 'env', 'PGOPTIONS=-csearch_path=public', 'ruby', '-e', qq{$rails require 'database_cleaner'; DatabaseCleaner.clean_with(:truncation);
 		puts "#{ActiveRecord::Base.connection.select_value('select count(*) from users')} rows"} ],
-	[ 'Alembic', qr/^\['add_column'\]/, '/usr/bin/python3', '-c', q{
+	[ 'Alembic', qr/^\['add_column'\]/, $python, '-c', qq{
 import sqlalchemy as sa
 from alembic.autogenerate import compare_metadata
 from alembic.migration import MigrationContext
 model = sa.MetaData()
 sa.Table("users", model, sa.Column("id", sa.Integer, primary_key=True), sa.Column("name", sa.Text))
-with sa.create_engine("postgresql://").connect() as connection:
-    print([change[0] for change in compare_metadata(MigrationContext.configure(connection), model)])} ],
+with sa.create_engine("postgresql+psycopg://").connect() as connection:
+    print([change[0] for change in compare_metadata(MigrationContext.configure(connection, opts=dict($alembic_filter)), model)])} ],
+	[ 'inspectdb', qr/^class Users/m, 'env', $django_setting, $python, '-c', q{
+import os, django.conf, django.core.management
+django.conf.settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.postgresql", "NAME": os.environ["PGDATABASE"]}})
+django.core.management.execute_from_command_line(["manage.py", "inspectdb"])} ],
 	[ 'drizzle-kit', qr/ADD COLUMN "name".*Changes applied/s, 'sh', '-c',
 		q{node "$(dirname "$(node -p "require.resolve('drizzle-kit')")")/bin.cjs" push --verbose --force \
 			--dialect=postgresql --schema=schema.js --url="postgresql://$PGUSER@$PGHOST:$PGPORT/$PGDATABASE"} ],
@@ -53,7 +64,7 @@ sub outcome
 	my ($database, $setup, @command) = @_;
 
 	$node->sql("drop database if exists $database; create database $database owner app");
-	$node->safe_psql($database, "$setup set role app; create table users (id int primary key); insert into users values (1)");
+	$node->safe_psql($database, $setup =~ s/\bshop\b/$database/gr . "set role app; create table users (id int primary key); insert into users values (1)");
 	IPC::Run::run(\@command, '<', \undef, '>&', \my $output, init => sub {
 		@ENV{qw(PGHOST PGPORT PGUSER PGDATABASE HOME)} = ('127.0.0.1', $node->port, 'app', $database, $dir);
 		chdir $dir or die $!;
@@ -74,7 +85,9 @@ foreach my $tool (@tools)
 	like($expected, $worked, "$name works without qlog");
 	is(outcome('app', "$install $queue", @command), $expected, "$name does the same with it");
 	is($node->safe_psql('app', q{select payload from qlog.queue_peek('mail')}), 1, "$name leaves the message alone");
-	isnt(outcome('plain', "create extension qlog; $queue", @command), $expected, "$name notices an installation in public");
+
+	# The filters of Rails and Alembic go by the names of the tables, in any schema.
+	isnt(outcome('plain', "create extension qlog; $queue", @command), $expected, "$name notices an installation in public") unless $name =~ /Rails|Alembic/;
 }
 
 # Rails before 8 does not write the schema of an extension, and yet a fresh database gets the same installation.

@@ -11,7 +11,7 @@ use IPC::Run ();
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-our @EXPORT = qw(block_sql_ok page_blocks page_database page_sql_ok);
+our @EXPORT = qw(block_sql_ok page_blocks page_database page_installation page_sql_ok);
 
 # Returns the text of a page in which each line outside the section with that anchor is empty, so that line numbers stay.
 sub only_section
@@ -71,6 +71,12 @@ sub page_database
 	$sql =~ s/^CREATE ROLE .*\n// if $node->sql("select count(*) from pg_roles where rolname = 'app'");
 	$node->sql($sql =~ s/\$PGUSER/app/gr =~ s/\bshop\b/"$database"/gr);
 	return;
+}
+
+# Returns the statements with which the README installs qlog in its database "shop".
+sub page_installation
+{
+	return (slurp_file("$ENV{TEST_INPUTS}/README.md") =~ /^\\connect shop\n(.*?)^SQL$/ms)[0] // die 'the README installs nothing';
 }
 
 # Discards the rows of each statement that is not followed by "-- =>". Dollar quotes are passed over.

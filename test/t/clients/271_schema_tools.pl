@@ -10,7 +10,8 @@ use QlogPage;
 use QlogStored;
 use Test::More;
 
-my ($install) = map { $_->{code} =~ /^(CREATE EXTENSION .*\n)/m } page_blocks('README.md', 'sh');
+sub install_in { return page_installation() =~ s/\bshop\b/$_[0]/gr }
+
 my $node = QlogNode->started('main', extension => 0, init => { allows_streaming => 'logical' }, conf => [ 'fsync = off', 'logical_decoding_work_mem = 64kB' ]);
 $ENV{PGOPTIONS} = '-c search_path=public,qlog';
 my $app = 'create table users (id int primary key); create view names as table users; insert into users values (1);';
@@ -21,16 +22,28 @@ my %listings = (
 		WHERE c.relkind IN ('r', 'v', 'm') AND n.nspname = 'public'},
 	'TypeORM' => q{SELECT viewname FROM "pg_views" WHERE "schemaname" IN (current_schema())
 		UNION ALL SELECT tablename FROM "pg_tables" WHERE "schemaname" IN (current_schema()) AND "tablename" NOT IN ('spatial_ref_sys')},
-	'Alembic' => q{SELECT c.relname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = 'public' AND c.relkind in ('r', 'p')},
+	'Alembic' => q{SELECT c.relname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE pg_table_is_visible(c.oid) AND n.nspname <> 'pg_catalog'
+		AND c.relkind in ('r', 'p')},
+	'inspectdb' => q{SELECT c.relname FROM pg_class c LEFT JOIN pg_namespace n ON n.oid = c.relnamespace
+		WHERE c.relkind IN ('f', 'p', 'r') AND n.nspname NOT IN ('pg_catalog', 'pg_toast') AND pg_table_is_visible(c.oid)},
 	'Database Cleaner' => q{SELECT schemaname || '.' || tablename FROM pg_tables
 		WHERE tablename !~ '_prt_' AND tablename <> 'schema_migrations' AND schemaname = ANY (current_schemas(false))});
 
-# The tools have the default search path.
-sub listed { my ($database, $tool) = @_; return $node->safe_psql($database, "set search_path = \"\$user\", public; $listings{$tool} ORDER BY 1") }
+# The manual gives two tools a filter for names, and two the search path "public". The others need nothing.
+my %has_filter = map { $_ => 1 } 'Active Record', 'Alembic';
+my %has_path = map { $_ => 1 } 'inspectdb', 'Database Cleaner';
+
+sub listed
+{
+	my ($database, $tool) = @_;
+
+	local $ENV{PGOPTIONS} = $has_path{$tool} ? '-c search_path=public' : '';
+	return $node->safe_psql($database, "$listings{$tool} ORDER BY 1");
+}
 
 $node->sql('create role owner; ' . join '', map { "create database $_ owner owner;\n" } qw(bare app plain restored subscriber elsewhere));
 $node->safe_psql($_, "set role owner; $app") foreach qw(bare app plain subscriber elsewhere);
-$node->safe_psql('app', $install);
+$node->safe_psql('app', install_in('app'));
 like(complaints($node, 'bare', 'create extension qlog schema pg_catalog'), qr/permission denied to create "pg_catalog\./,
 	'pg_catalog is refused, as pg_upgrade transfers none of its tables');
 $node->safe_psql('plain', 'create extension qlog');
@@ -41,7 +54,9 @@ my $waiting = q{set search_path = ''; select partition, payload, depth from qlog
 
 foreach my $tool (sort keys %listings)
 {
-	is(listed('app', $tool), listed('bare', $tool), "$tool finds what it would without qlog");
+	my @found = grep { !($has_filter{$tool} && /^qlog_/) } split /\n/, listed('app', $tool);
+
+	is(join("\n", @found), listed('bare', $tool), "$tool finds what it would without qlog");
 	like(listed('plain', $tool), qr/qlog_/, 'but finds an installation in public');
 }
 is($node->safe_psql('app', $waiting), '7|1|1', 'qualified calls need no search path');
@@ -78,7 +93,7 @@ is($node->safe_psql('app', 'set role owner; select pubname, tablename from pg_pu
 is($node->safe_psql('app', q{begin; revoke execute on all functions in schema qlog from public; set role owner;
 	select tablename from pg_publication_tables where pubname = 'everything' order by 1; rollback}),
 	"qlog_dumped_messages\nqlog_dumped_queues\nqlog_dumped_work\nqlog_stored_handlers\nqlog_stored_schedules\nusers", 'a role that may call none of our functions can still list the published tables');
-$node->safe_psql('subscriber', $install);
+$node->safe_psql('subscriber', install_in('subscriber'));
 subscribe('subscriber', 'app', 'everything, queues');
 subscribe('elsewhere', 'app', 'everything');
 $node->safe_psql('app', q{select queue_set('mail', 'ordered', true); select queue_create('gone'); update users set id = 2});
@@ -94,7 +109,7 @@ $node->safe_psql('app', q{select queue_drop('streamed')});
 $definitions = definitions_of($node, 'app');
 
 subscribe('elsewhere', 'bare', 'everything');
-$node->safe_psql('bare', "$install select queue_push('mail', '1'); update users set id = 3");
+$node->safe_psql('bare', install_in('bare') . "select queue_push('mail', '1'); update users set id = 3");
 ok($node->poll_query_until('elsewhere', 'select id = 3 from users'), 'a subscription outlives the installation on its publisher');
 $node->safe_psql('elsewhere', 'alter subscription elsewhere refresh publication; drop subscription elsewhere');
 
