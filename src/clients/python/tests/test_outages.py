@@ -28,6 +28,7 @@ class Relay:
         self.popping = set()  # the server's sockets that owe the reply to a pop
         self.is_dead = self.is_closed = False
         self.drops = None  # The reply to a statement with this text is lost.
+        self.loses_next_login = False  # All packets after its end are lost.
         self.lock, thread = threading.Lock(), threading.Thread(target=self.run)
         thread.start()
         test.addCleanup(lambda: (setattr(self, "is_closed", True), thread.join()))
@@ -50,11 +51,15 @@ class Relay:
 
     def lose_packets(self):
         """Not even the kernel answers on the present connections, so their keepalives fail."""
-        ip_minttl = 21
         self.silence(also_new_connections=False)
         for each in self.held:
             if each.family == socket.AF_INET:
-                each.setsockopt(socket.IPPROTO_IP, ip_minttl, 255)
+                self.deafen(each)
+
+    @staticmethod
+    def deafen(near):
+        ip_minttl = 21
+        near.setsockopt(socket.IPPROTO_IP, ip_minttl, 255)
 
     def run(self):
         doomed = set()
@@ -72,6 +77,9 @@ class Relay:
                                 self.popping.add(self.peers[ready])
                             if self.drops and self.drops in data:
                                 self.drops = doomed.add(self.peers[ready])
+                            if self.loses_next_login and b"server_version\0" in data:
+                                self.loses_next_login = False
+                                self.deafen(self.peers[ready])
                             if data and ready not in doomed:
                                 self.peers[ready].sendall(data)
                                 continue
@@ -259,6 +267,20 @@ class Outages(flavors.Threads, RunnerTest):
                 self.push(number)
                 self.until_empty(end)
         self.assertEqual((calls, self.done(), self.stat("acked, nacked")), ([1, 2, 3], [2], (3, 0)))
+
+    def test_packets_are_lost_right_after_a_login(self):
+        """The question whether the server is the primary gets no answer, not even from the kernel."""
+        relay = Relay(self)
+
+        def handle(job):
+            relay.loses_next_login = job.attempt == 1 and not tries
+            tries.append(job.attempt)
+            job.db.execute(INSERT, [1])
+
+        tries, conninfo = [], f"host=127.0.0.1 port={relay.port} target_session_attrs=read-write"
+        self.push(1)
+        self.work_off(Runner(conninfo, {self.queue: handle}))
+        self.assertEqual((relay.loses_next_login, self.done(), set(tries)), (False, [1], {1}))
 
     def test_message_is_a_suspect_if_its_lookup_is_lost(self):
         relay = Relay(self)

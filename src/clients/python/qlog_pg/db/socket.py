@@ -14,6 +14,14 @@ from typing import Callable, NamedTuple
 _TCP_CLOSE = 7  # a state in Linux's TCP_INFO
 
 
+def limit_unconfirmed(fileno: int, milliseconds: int) -> None:
+    """Let Linux end a TCP connection whose bytes stay unconfirmed for so long, or never with 0."""
+    if sys.platform == "linux":
+        # A Unix socket refuses the option, and needs none.
+        with contextlib.suppress(OSError), socket.socket(fileno=socket.dup(fileno)) as duplicate:
+            duplicate.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, milliseconds)
+
+
 class Address(NamedTuple):
     """These three parameters of libpq, for one server."""
 
