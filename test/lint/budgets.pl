@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# The pages that a newcomer reads from top to bottom keep to a budget of words. All other pages are as long as their subject needs.
+# The manual does not grow: each user's page has a ceiling of words, and so have all ceilings together.
 
 use strict;
 use warnings;
@@ -7,15 +7,106 @@ use warnings;
 use FindBin;
 use lib $FindBin::Bin;
 use Lint;
+use List::Util qw(sum);
 
-my %budgets = ('README.md' => 1000, 'doc/tutorial.md' => 800, 'doc/operations/going-live.md' => 300);
+# Raise or add a ceiling only by lowering another. This sum may fall, but never rise.
+my $ALL_CEILINGS = 116997;
 
-foreach my $page (sort keys %budgets)
-{
-	my $words = () = text_of($page) =~ /\S+/g;
+my %ceilings = (
+	'README.md' => 997,
+	'doc/README.md' => 386,
+	'doc/benchmarks.md' => 7088,
+	'doc/concepts.md' => 626,
+	'doc/containers.md' => 709,
+	'doc/contract.md' => 838,
+	'doc/howto/celery.md' => 2024,
+	'doc/howto/deploy.md' => 669,
+	'doc/howto/django-tasks.md' => 878,
+	'doc/howto/example-workers.md' => 627,
+	'doc/howto/failures.md' => 826,
+	'doc/howto/find-a-job.md' => 500,
+	'doc/howto/frameworks.md' => 753,
+	'doc/howto/go.md' => 596,
+	'doc/howto/handlers.md' => 728,
+	'doc/howto/java.md' => 650,
+	'doc/howto/load-and-export.md' => 836,
+	'doc/howto/long-jobs.md' => 1553,
+	'doc/howto/node.md' => 487,
+	'doc/howto/other-clients.md' => 326,
+	'doc/howto/outcomes.md' => 1261,
+	'doc/howto/patterns.md' => 1071,
+	'doc/howto/pgmq.md' => 1137,
+	'doc/howto/php.md' => 616,
+	'doc/howto/producer.md' => 1280,
+	'doc/howto/python.md' => 417,
+	'doc/howto/ruby.md' => 1888,
+	'doc/howto/scheduling.md' => 1233,
+	'doc/howto/services.md' => 2326,
+	'doc/howto/sql-worker.md' => 1849,
+	'doc/howto/switch.md' => 854,
+	'doc/howto/table.md' => 953,
+	'doc/howto/testing.md' => 1082,
+	'doc/howto/throttling.md' => 1988,
+	'doc/howto/workers.md' => 1298,
+	'doc/install.md' => 662,
+	'doc/kubernetes.md' => 810,
+	'doc/limits.md' => 1287,
+	'doc/operations/backup.md' => 1234,
+	'doc/operations/blue-green.md' => 967,
+	'doc/operations/citus-workers.md' => 2506,
+	'doc/operations/citus.md' => 1183,
+	'doc/operations/console.md' => 2490,
+	'doc/operations/damage.md' => 1314,
+	'doc/operations/devices.md' => 1157,
+	'doc/operations/disk.md' => 1455,
+	'doc/operations/erase.md' => 1460,
+	'doc/operations/failover.md' => 720,
+	'doc/operations/going-live.md' => 212,
+	'doc/operations/memory.md' => 1212,
+	'doc/operations/monitoring.md' => 1416,
+	'doc/operations/replication.md' => 967,
+	'doc/operations/router.md' => 828,
+	'doc/operations/troubleshooting.md' => 2099,
+	'doc/operations/upgrade-postgresql.md' => 835,
+	'doc/operations/upgrade.md' => 1773,
+	'doc/reference.md' => 1538,
+	'doc/reference/checks.md' => 1376,
+	'doc/reference/consume.md' => 3927,
+	'doc/reference/dumps.md' => 1101,
+	'doc/reference/failures.md' => 1665,
+	'doc/reference/flows.md' => 1677,
+	'doc/reference/handlers.md' => 3942,
+	'doc/reference/jobs.md' => 856,
+	'doc/reference/messages.md' => 1042,
+	'doc/reference/metrics.md' => 855,
+	'doc/reference/node.md' => 930,
+	'doc/reference/options.md' => 1580,
+	'doc/reference/outcomes.md' => 1199,
+	'doc/reference/packages.md' => 3285,
+	'doc/reference/push.md' => 1944,
+	'doc/reference/python.md' => 1076,
+	'doc/reference/queue-views.md' => 3728,
+	'doc/reference/queues.md' => 2993,
+	'doc/reference/server.md' => 5290,
+	'doc/reference/settings.md' => 1239,
+	'doc/reference/steps.md' => 4267,
+	'doc/reference/transactions.md' => 964,
+	'doc/security.md' => 1515,
+	'doc/tour.md' => 324,
+	'doc/tutorial.md' => 748,
+);
 
-	rule("$page has fewer than $budgets{$page} words, as wc counts ($words)",
-		$words < $budgets{$page} ? () : 'Move a section to another page of the manual. Never shorten its sentences.');
-}
+# The changelog and the developers' pages.
+my %is_exempt = map { ("doc/$_.md" => 1) } qw(changelog architecture budgets contributing design format protocol runner);
+my %words_of = map { $_ => scalar(() = text_of($_) =~ /\S+/g) } grep { m{^(README|doc/.*)\.md$} && !$is_exempt{$_} } @tracked;
+my $sum = sum(values %ceilings);
+
+rule("each user's page has a ceiling",
+	map { "$_: give it a ceiling in test/lint/budgets.pl, and lower other ceilings by as much" } grep { !$ceilings{$_} } sort keys %words_of);
+rule('each ceiling has a page', grep { !exists $words_of{$_} } sort keys %ceilings);
+rule('no page has more words than its ceiling, as wc counts',
+	map { "$_ has $words_of{$_} words, and its ceiling is $ceilings{$_}. Drop a fact, or simplify a rule. Never shorten its sentences." }
+	  grep { $ceilings{$_} && $words_of{$_} > $ceilings{$_} } sort keys %words_of);
+rule("the ceilings add up to at most $ALL_CEILINGS words", $sum <= $ALL_CEILINGS ? () : "They add up to $sum. Raise or add a ceiling only by lowering another.");
 
 done_linting();
