@@ -31,12 +31,19 @@ qc_discard_cancel(QcState *st, const QcCancel *cancel, bool credited, QcError *e
 	return QC_OK;
 }
 
+/* A lease's own delivery counts in `attempt`. A release with a reason has the cause of a nack, but uses no attempt. */
+static bool
+discard_has_failed(const QcFlight *flight)
+{
+	return flight->attempt > (flight->lease != 0 ? 1u : 0u) || (flight->cause != 0 && flight->cause != QC_DEAD_NACKED);
+}
+
 /*
  * Finish an expired message that was delivered before, or is being delivered under this lease.
  * Returns false if it is already done or another lease holds it.
  */
 static bool
-discard_flight(QcState *st, QcCursor *cursor, uint64_t position, uint64_t lease_id)
+discard_flight(QcState *st, QcCursor *cursor, uint64_t position, uint64_t lease_id, bool *has_failed)
 {
 	const QcFlight *flight = qc_cursor_flight(st, cursor, position);
 	QcLease    *lease = flight == NULL ? NULL : QC_AT(st, QcLease, flight->lease);
@@ -44,6 +51,7 @@ discard_flight(QcState *st, QcCursor *cursor, uint64_t position, uint64_t lease_
 	qc_assert(position < cursor->fetch);
 	if (flight == NULL || (lease != NULL && lease->id != lease_id))
 		return false;
+	*has_failed |= discard_has_failed(flight);
 
 	/* The consumer never sees it, so an ack of the others acknowledges the whole lease. */
 	if (lease != NULL)
@@ -79,6 +87,7 @@ discard_range(QcState *st, const QcExpire *expire, const QcExpireItem *range, bo
 	QcCursor   *cursor;
 	uint32_t	used;
 	uint64_t	n = 0;
+	bool		has_failed = false;
 
 	if (queue == NULL || queue->state == QC_QUEUE_DEAD || partition->side != QC_SIDE_NONE)
 		return;
@@ -89,10 +98,12 @@ discard_range(QcState *st, const QcExpire *expire, const QcExpireItem *range, bo
 	for (uint64_t p = range->first; p - range->first < range->count && p < partition->next; p++)
 	{
 		if (p < cursor->fetch)
-			n += discard_flight(st, cursor, p, expire->lease) && dropped;
+			n += discard_flight(st, cursor, p, expire->lease, &has_failed) && dropped;
 		else if (expire->lease == 0)
 			n += discard_fresh(st, cursor, p) && dropped;
 	}
+	if (has_failed && dropped)
+		queue->lapsed_at = st->last_created_at;
 	queue->dropped += n;
 	qc_queue_count_removed(st, queue, QC_REMOVAL_TTL, n);
 }

@@ -1,6 +1,6 @@
 /*
  * limit_findings.c
- *		The findings limit_*, queue_full, unread_removed and no_groups (limit_findings.h).
+ *		The findings limit_*, queue_full, unread_removed, failed_expired and no_groups (limit_findings.h).
  */
 #include "pg/health/limit_findings.h"
 
@@ -220,5 +220,21 @@ qlog_health_judge_groupless(Health *health, uint64 id)
 					psprintf("A role that may manage the queue can let consumers read the messages with "
 							 "queue_subscribe(%s, '', 'oldest'). For an archive, it can set the option retention, which "
 							 "removes older messages for good. If nobody needs the messages, stop the producers.",
+							 qlog_remedy_queue(health)));
+}
+
+void
+qlog_health_judge_expiry(Health *health, uint64 id)
+{
+	int64		lapsed_at = findings_copy_queue(id).lapsed_at;
+	int64		age = lapsed_at == 0 ? RECENT_US : qlog_health_age(health, qlog_told(lapsed_at));
+
+	if (age >= RECENT_US)
+		return;
+	qlog_health_add(health, SEVERITY_WARNING, "failed_expired",
+					psprintf("A message that had failed expired %s ago, and left no dead letter.", qlog_health_duration(age)),
+					psprintf("by_ttl in qlog_stat_removals counts the expired messages. Push with a longer ttl. Or, so "
+							 "that a failing message becomes a dead letter before it expires, a role that may manage "
+							 "the queue can allow fewer retries: SELECT queue_set(%s, 'retry_limit', '1')",
 							 qlog_remedy_queue(health)));
 }

@@ -1,6 +1,6 @@
 /*
  * limit_findings.h
- *		The findings of qlog_health about resources that run short, refused pushes and retention.
+ *		The findings of qlog_health about resources that run short, refused pushes, retention and expiry.
  */
 #ifndef QLOG_HEALTH_LIMIT_FINDINGS_H
 #define QLOG_HEALTH_LIMIT_FINDINGS_H
@@ -13,5 +13,8 @@ extern void qlog_health_judge_limit(void *context, const QlogLimit *limit);
 
 /* Judge the queue that the call has reached, which has no consumer group. Takes the state lock. */
 extern void qlog_health_judge_groupless(Health *health, uint64 queue);
+
+/* Judge the messages that have expired in the queue that the call has reached. Takes the state lock. */
+extern void qlog_health_judge_expiry(Health *health, uint64 queue);
 
 #endif							/* QLOG_HEALTH_LIMIT_FINDINGS_H */

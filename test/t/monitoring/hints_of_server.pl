@@ -212,7 +212,7 @@ $node->stop;
 # - commit_waiting for a worker of Citus needs a server with Citus. citus/citus_two_phase covers it there.
 #
 # These findings end only with time or with a restart:
-# - unread_removed ends a day after the removal.
+# - unread_removed and failed_expired end a day after the removal.
 # - jobs_held, if one follows its advice to wait, ends after a day. jobs/recreated_queue simulates that day.
 # - traces_dropped ends with a restart.
 my $staged = join '', map { slurp_file($_) } glob "$ENV{TEST_INPUTS}/test/t/monitoring/hints_of_*.pl";
