@@ -30,7 +30,7 @@ sub require_platform
 	return;
 }
 
-# The release's scripts rely on two defaults that have changed: the view left out a default retry_limit, and a redrive went to all groups.
+# The scripts from before 2.0 rely on two defaults that have changed: the view left out a default retry_limit, and a redrive went to all groups.
 sub _spell_out_defaults
 {
 	my ($path) = @_;
@@ -52,7 +52,7 @@ sub new
 	my $dir = PostgreSQL::Test::Utils::tempdir;
 
 	system_or_bail('tar', '-xJf', QlogHistory::archive($release, 'clusters'), '-C', $dir);
-	_spell_out_defaults($_) foreach glob "$dir/*.sql";
+	_spell_out_defaults($_) foreach $release =~ /^1\./ ? glob "$dir/*.sql" : ();
 	my $lapsed = strftime("%Y-%m-%d\n", gmtime) ge slurp_file("$dir/LAPSES");
 	return bless { release => $release, dir => $dir, lapsed => $lapsed, nodes => 0 }, $class;
 }
