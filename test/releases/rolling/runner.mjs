@@ -31,7 +31,7 @@ async function plain(job) {
   const [round, what] = job.payload;
   await write(job);
   if (what === 'retried' && job.attempt === 1) throw new Error('planned');
-  if (what === 'refused' && isFirst(round, what)) throw new qlog.Unavailable('100 ms');
+  if (what.startsWith('refused') && isFirst(round, what)) throw new qlog.Unavailable('100 ms');
   if (what === 'held') await hold(round, what);
   if (what === 'cancelled') {
     see(round, what);
@@ -72,16 +72,19 @@ async function begin(round) {
   const tx = await db.connect();
   await tx.query('BEGIN');
   await qlog.pushBatch(tx, PLAIN, payloads('plain', 'retried', 'refused', 'held'));
+  await qlog.push(tx, PLAIN, [round, 'refused key'], { partition: 'refused' });
   await qlog.pushBatch(tx, FRAGILE, payloads('rejected', 'exhausted'));
   ids.delayed = await qlog.push(tx, PLAIN, [round, 'delayed'], { delay: '1 h' });
   ids.kept = await qlog.push(tx, KEPT, [round, 'kept']);
   [ids.waiting] = await qlog.pushBatch(tx, LONG, payloads('waiting', 'running'));
   await qlog.push(tx, PAUSED, [round, 'paused'], { flow: await qlog.flowOpen(tx, PLAIN, [round, 'follow-up']) });
+  await qlog.push(tx, PAUSED, [round, 'paused key'], { partition: 'paused' });
   await qlog.push(tx, UNIQUE, [round, 'draft'], { dedupId: round, delay: '1 h', onDuplicate: 'replace' });
   await tx.query('COMMIT; BEGIN');
   await qlog.push(tx, PLAIN, [round, 'rolled back']);
   await tx.query('ROLLBACK');
   tx.release();
+  await qlog.pauseQueue(db, PAUSED, { partition: 'paused' });
 
   await qlog.pushBatch(router, ROUTED, payloads('plain', 'retried'));
   await qlog.push(router, ROUTED, [round, 'routed'], { dedupId: round, onDuplicate: 'error' });
@@ -92,6 +95,7 @@ async function begin(round) {
 
 async function finish(round) {
   assert.equal((await qlog.queueCounts(db, PAUSED)).blocked, 1);
+  await qlog.resumeQueue(db, PAUSED, { partition: 'paused' });
   await qlog.resumeQueue(db, PAUSED);
   assert.equal(await qlog.jobSend(db, LONG, ids.waiting, 'go', round), 'sent');
   see(round, 'mended');
@@ -137,7 +141,7 @@ const runners = [
     [UNIQUE]: plain,
     [PAUSED]: plain,
     [STREAM]: plain,
-  }, { onDeath: (job) => see(...job.payload, 'dead'), allDeaths: true, serverConflicts: true }),
+  }, { onDeath: (job) => see(...job.payload, 'dead') }),
   new qlog.Runner(ROUTER, { [ROUTED]: plain }, { concurrency: 2 }),
 ];
 

@@ -48,7 +48,7 @@ def plain(job):
     write(job)
     if what == "retried" and job.attempt == 1:
         raise ValueError("planned")
-    if what == "refused" and is_first(number, what):
+    if what.startswith("refused") and is_first(number, what):
         raise qlog.Unavailable("100 ms")
     if what == "held":
         hold(number, what)
@@ -98,13 +98,16 @@ def begin(number):
     qlog.pause_queue(db, PAUSED, side="pop")
     with db.transaction():
         qlog.push_batch(db, PLAIN, [[number, what] for what in ("plain", "retried", "refused", "held")])
+        qlog.push(db, PLAIN, [number, "refused key"], partition="refused")
         qlog.push_batch(db, FRAGILE, [[number, "rejected"], [number, "exhausted"]])
         ids["delayed"] = qlog.push(db, PLAIN, [number, "delayed"], delay="1 h")
         ids["kept"] = qlog.push(db, KEPT, [number, "kept"])
         ids["waiting"], _ = qlog.push_batch(db, LONG, [[number, "waiting"], [number, "running"]])
         flow = qlog.flow_open(db, PLAIN, [number, "follow-up"])
         qlog.push(db, PAUSED, [number, "paused"], flow=flow)
+        qlog.push(db, PAUSED, [number, "paused key"], partition="paused")
         qlog.push(db, UNIQUE, [number, "draft"], dedup_id=number, delay="1 h", on_duplicate="replace")
+    qlog.pause_queue(db, PAUSED, partition="paused")
     with db.transaction(force_rollback=True):
         qlog.push(db, PLAIN, [number, "rolled back"])
     qlog.push_batch(connection(ROUTER), ROUTED, [[number, what] for what in ("plain", "retried")])
@@ -117,6 +120,7 @@ def begin(number):
 def finish(number):
     db = connection()
     assert qlog.queue_counts(db, PAUSED).blocked == 1
+    qlog.resume_queue(db, PAUSED, partition="paused")
     qlog.resume_queue(db, PAUSED)
     assert qlog.job_send(db, LONG, ids["waiting"], "go", number) == "sent"
     seen.add((number, "mended"))
@@ -172,8 +176,6 @@ runners = [
             STREAM: plain,
         },
         on_death=on_death,
-        all_deaths=True,
-        server_conflicts=True,
     ),
     qlog.Runner(ROUTER, {ROUTED: plain}, concurrency=2),
 ]

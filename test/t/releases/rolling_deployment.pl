@@ -34,7 +34,7 @@ my (%programs, %logs, @examples);
 
 END { local $? = $?; $_->kill_kill(grace => 1) foreach values %programs; }
 
-my @rows_of_runner = (qw(plain retried refused held kept rejected exhausted paused follow-up final),
+my @rows_of_runner = (qw(plain retried refused held kept rejected exhausted paused follow-up final), 'refused key', 'paused key',
 	map { ("waiting $_", "running $_") } qw(first flaky last));
 my %exactly_once = (python => \@rows_of_runner, node => \@rows_of_runner);
 
