@@ -11,6 +11,7 @@
 #include "core/delivery/lease.h"
 #include "core/delivery/pop.h"
 #include "core/delivery/standing.h"
+#include "core/delivery/withhold.h"
 #include "core/state/index.h"
 #include "core/state/wait.h"
 #include "sim_payload.h"
@@ -545,6 +546,8 @@ typedef struct Answer
 	SimHeld    *held;
 	int64_t		delay_us;
 	uint32_t	from;			/* first of the spots that are given back */
+	uint32_t	nwithheld;
+	QcWithheld	withheld[SIM_POP_MAX];
 } Answer;
 
 /* The lease when it can be answered by this process. */
@@ -617,6 +620,23 @@ choose_nack(void *context, SimProc *p, QcSmallPlan *small)
 	return true;
 }
 
+/* Withhold the messages of a nack, as a transaction with rows does. */
+static void
+withhold_nacked(void *context, SimProc *p)
+{
+	Answer	   *answer = context;
+	const SimHeld *held = answer->held;
+	int64_t		now = p->world->monotonic;
+
+	for (uint32_t i = answer->from; i < held->n; i++)
+	{
+		QcWithheld *message = &answer->withheld[answer->nwithheld];
+
+		*message = (QcWithheld) {.partition = held->damages[i].partition, .position = held->damages[i].position, .group = held->group_id};
+		answer->nwithheld += qc_withhold(p->server->st, message, now + p->world->config.lease_us, now);
+	}
+}
+
 static bool
 choose_renew(void *context, SimProc *p, QcSmallPlan *small)
 {
@@ -653,11 +673,13 @@ sim_nack(SimClient *client, SimHeld *held)
 		return;
 	answer.from = (uint32_t) sim_below(p->world, held->n);
 	answer.delay_us = sim_chance(p->world, 50) ? 0 : (int64_t) sim_below(p->world, 100000);
-	if (sim_submit(p, small, choose_nack, NULL, &answer) && !sim_write(p, small->plan.seq))
+	if (sim_submit(p, small, choose_nack, held->lease % 2 == 0 ? withhold_nacked : NULL, &answer) && !sim_write(p, small->plan.seq))
 	{
 		sim_broken(p, "writing a nack");
 		client->failed = true;
 	}
+	for (uint32_t i = 0; i < answer.nwithheld; i++)
+		qc_withhold_end(p->server->st, &answer.withheld[i]);
 	sim_held_refresh(p, held);
 }
 

@@ -60,7 +60,9 @@ qlog_holder_describe(QlogHolder *holder, uint64 group, const QcFlight *flight, i
 		holder->visible_at = 0;
 		time = 1;
 	}
-	else if (flight->state == QC_FLIGHT_WAITING && !qc_flight_parked(flight))
+
+	/* A flight that waits without a time of its own is only parked or withheld. */
+	else if (flight->state == QC_FLIGHT_WAITING && !qc_flight_parked(flight) && flight->due != 0)
 	{
 		holder->state = qc_flight_is_paused(flight) ? QLOG_STATE_PAUSED : qc_flight_retries(flight) ? QLOG_STATE_RETRYING : QLOG_STATE_DELAYED;
 		holder->visible_at = flight->due;

@@ -1,0 +1,106 @@
+/*
+ * withhold.c
+ *		Keeping a message from pops by its timer (withhold.h).
+ */
+#include "core/delivery/withhold.h"
+
+#include <stddef.h>
+
+#include "core/delivery/attempt.h"
+#include "core/delivery/flight.h"
+#include "core/delivery/purge.h"
+#include "core/delivery/ready.h"
+#include "core/state/alarm.h"
+#include "core/state/timer.h"
+
+/* Return the message's flight if it is due or waits for its timer, and otherwise NULL. */
+static QcFlight *
+withhold_find_flight(QcState *st, const QcWithheld *message)
+{
+	QcPartition *partition = qc_resident_by_id(st, message->partition);
+	const QcQueue *queue = partition == NULL ? NULL : QC_AT(st, QcQueue, partition->queue);
+	const QcGroup *group = queue == NULL || queue->state == QC_QUEUE_DEAD ? NULL : qc_group_by_id(st, queue, message->group);
+	const QcCursor *cursor;
+	QcFlight   *flight;
+
+	if (group == NULL || group->state != QC_GROUP_LIVE)
+		return NULL;
+	qc_partition_touch(st, partition);
+	cursor = qc_cursor_of(st, partition, group);
+	flight = cursor == NULL ? NULL : qc_cursor_flight(st, cursor, message->position);
+	if (flight == NULL)
+		return NULL;
+	return flight->state == QC_FLIGHT_RETRY || (flight->state == QC_FLIGHT_WAITING && flight->timer != 0) ? flight : NULL;
+}
+
+/* Let a due flight wait for a timer. It stays due for checkpoints and purges. Returns false if there is no memory. */
+static bool
+withhold_due_flight(QcState *st, QcFlight *flight, int64_t until, int64_t monotonic)
+{
+	QcCursor   *cursor = QC_AT(st, QcCursor, flight->cursor);
+
+	/* As for a delay, the timer comes from the room that the pop has left for the answer. */
+	if (!qc_mem_credit(&st->mem, QC_CLASS_TIMER, 1, QC_URGENCY_LAST_RESORT))
+		return false;
+	(void) qc_timer_arm_flight(st, flight, until, monotonic, true);
+	qc_list_remove(st, &cursor->retry, QC_REF(st, flight), offsetof(QcFlight, of_lease));
+	qc_cursor_add_ready(st, cursor, -1);
+	qc_flight_wait(st, cursor, flight, 0);
+	qc_cursor_refresh(st, cursor);
+	return true;
+}
+
+bool
+qc_withhold(QcState *st, QcWithheld *message, int64_t until, int64_t monotonic)
+{
+	QcFlight   *flight;
+	QcTimer    *timer;
+
+	qc_assert_exclusive(st);
+	flight = withhold_find_flight(st, message);
+	if (flight == NULL)
+		return false;
+	timer = QC_AT(st, QcTimer, flight->timer);
+	message->own_tick = timer == NULL ? 0 : timer->tick;
+	if (timer == NULL)
+	{
+		if (!withhold_due_flight(st, flight, until, monotonic))
+			return false;
+		timer = QC_AT(st, QcTimer, flight->timer);
+	}
+	else
+	{
+		/* If it is withheld or in its group's line, another session has given it back just before. */
+		if (timer->withholds || timer->in_line || timer->tick > (uint64_t) until / QC_TICK_US)
+			return false;
+		qc_timer_postpone(st, timer, until);
+	}
+	timer->withholds = 1;
+	message->until_tick = timer->tick;
+	return true;
+}
+
+void
+qc_withhold_end(QcState *st, const QcWithheld *message)
+{
+	int64_t		own_time = (int64_t) message->own_tick * QC_TICK_US;
+	QcFlight   *flight;
+	QcTimer    *timer;
+
+	qc_assert_exclusive(st);
+	flight = withhold_find_flight(st, message);
+	timer = flight == NULL ? NULL : QC_AT(st, QcTimer, flight->timer);
+
+	/* A timer that has fired may go on with another purpose, or another transaction may withhold the message by now. */
+	if (timer == NULL || !timer->withholds || timer->in_line || timer->tick != message->until_tick)
+		return;
+	timer->withholds = 0;
+	if (message->own_tick == 0)
+	{
+		qc_timer_disarm(st, &flight->timer);
+		qc_flight_due(st, flight);
+		return;
+	}
+	qc_timer_postpone(st, timer, own_time);
+	qc_timers_call(st, own_time);
+}

@@ -1,0 +1,35 @@
+/*
+ * withhold.h
+ *		Keeping a message that was given back from pops, until the transaction that gave it back has ended.
+ *
+ * The message has left its lease as the log says. Only its timer is set later, which is neither logged nor stored: a
+ * crash ends the transaction too. So a withheld message needs no lock, and delays no other consumer group. If nobody
+ * ends the withholding, the timer does.
+ *
+ * The caller holds the state lock exclusively.
+ */
+#ifndef QC_DELIVERY_WITHHOLD_H
+#define QC_DELIVERY_WITHHOLD_H
+
+#include "core/state/state.h"
+
+/* One withheld message. The ticks are those of the timer wheel. */
+typedef struct QcWithheld
+{
+	uint64_t	partition;
+	uint64_t	position;
+	uint64_t	group;
+	uint64_t	until_tick;
+	uint64_t	own_tick;		/* at which its own delay ends; 0 = it has none */
+} QcWithheld;
+
+/*
+ * Withhold the message that the first three fields name until the monotonic time `until`, and fill in the others. Call this
+ * in the hold that has put it back. Returns false if it needs no withholding, or if there is no memory for a timer.
+ */
+extern bool qc_withhold(QcState *st, QcWithheld *message, int64_t until, int64_t monotonic);
+
+/* Give the message its own time again. Does nothing if it has fallen due, or was removed or rescheduled meanwhile. */
+extern void qc_withhold_end(QcState *st, const QcWithheld *message);
+
+#endif							/* QC_DELIVERY_WITHHOLD_H */
