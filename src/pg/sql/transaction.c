@@ -26,6 +26,7 @@
 #include "pg/base/omitted.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
+#include "pg/message/late_answer.h"
 #include "pg/message/lease.h"
 #include "pg/message/message.h"
 #include "pg/message/run.h"
@@ -313,8 +314,8 @@ transaction_stage_ack(const Operation *operation)
 				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
 				 errmsg("member \"message_ids\" must not be null"),
 				 errhint("Omit the member to mean all messages of the lease. To acknowledge none, omit the operation.")));
-	n = qlog_lease_ack_all(lease, by_id, by_id ? transaction_ids_member(operation) : (Datum) 0,
-						   psprintf("Operation %d", operation->number));
+	n = qlog_late_ack_strictly(lease, by_id, by_id ? transaction_ids_member(operation) : (Datum) 0,
+							   psprintf("Operation %d", operation->number));
 	return psprintf("{\"op\": \"ack\", \"acked\": " INT64_FORMAT "}", n);
 }
 

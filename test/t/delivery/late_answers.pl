@@ -134,9 +134,10 @@ foreach my $limit ('"rate_limit": 1, "rate_period": "1 h"', '"partition_rate_lim
 
 # What has happened to the message meanwhile.
 foreach my $case (
-	[ 'was deleted', 'delete from qlog_messages where queue = QUEUE', 0 ],
-	[ 'was given back', 'select queue_nack(LEASE)', 0 ],
-	[ 'was rejected', 'select queue_reject(LEASE)', 0 ],
+	[ 'was deleted', 'delete from qlog_messages where queue = QUEUE', 'QL001' ],
+	[ 'was given back', 'select queue_nack(LEASE)', 'QL001' ],
+	[ 'was rejected', 'select queue_reject(LEASE)', 'QL001' ],
+	[ 'was purged', 'select queue_purge(QUEUE)', 1 ],
 	[ 'was released by another session and taken', 'select queue_release(LEASE); select from queue_pop(QUEUE)', 'QL001' ],
 	[ 'was rescheduled', 'update qlog_messages set visible_at = now() where queue = QUEUE', 'QL001' ],
 	[ 'is due again after a seek', q{select queue_seek(QUEUE, '', to_position => 0)}, 'QL001' ])
@@ -169,20 +170,61 @@ $lease = $db->value(q{select lease_id from queue_pop('twin')});
 QlogWire->to($node)->value("select queue_release($lease)");
 is($db->query("insert into paid values ('twin'); select queue_ack($lease)")->{error}, 'QL001', 'a worker without a pool misses whoever has released its lease');
 
-# A delete after the lease has expired.
+# Another transaction deletes one job of a batch, or the worker gives it back.
+foreach my $answer (
+	'queue_ack(LEASE)', 'queue_ack(LEASE, array[IDS])', 'queue_ack_all(array[LEASE])', 'queue_reject(LEASE)', q{job_ack_batch('any', LEASE, array[IDS])},
+	'queue_ack(LEASE, strict => true)', q{json_array_length(queue_transaction('[{"op": "ack", "lease_id": LEASE}]')) + 1})
+{
+	($lease, @ids) = leased(3);
+	$node->sql("delete from qlog_messages where queue = '$queue' and message_id = $ids[1]");
+	is(work($answer =~ s/LEASE/$lease/r =~ s/IDS/join(',', @ids)/er), 'QL001', "$answer misses after the delete of one job");
+	($lease, @ids) = leased(3);
+	$node->sql("select queue_nack($lease, array[$ids[1]])");
+	is(work($answer =~ s/LEASE/$lease/r =~ s/IDS/join(',', @ids)/er), 2, 'but not after its nack');
+}
 ($lease, @ids) = expired(3);
 $node->sql("delete from qlog_messages where queue = '$queue' and message_id = $ids[1]");
-is(work("queue_ack($lease, array[" . join(',', @ids) . '])') . '|' . rows_and_messages(), '2|1|0', 'a late batch leaves out a deleted message');
-($lease) = expired(1);
-my $last = retake();
-expire($last);
-$node->sql("delete from qlog_messages where queue = '$queue'");
-is(join('|', map { work("queue_ack($_)") } $lease, $last), 'QL001|0', 'of two late workers of a deleted message, only the last commits');
+is(work("queue_ack($lease, array[" . join(',', @ids) . '])'), 'QL001', 'a late batch misses a deleted message too');
+is(work("queue_ack($lease, array[$ids[0], $ids[2]])") . '|' . rows_and_messages(), '2|1|0', 'unless it does not name it');
+
+# An answer that finishes nothing.
+foreach my $answer ('queue_ack(LEASE, array[ID])', 'queue_reject(LEASE, array[ID])', 'job_ack(LEASE, ID)')
+{
+	($lease, @ids) = leased(2);
+	my $does = "select queue_ack($lease, array[$ids[0]]); select queue_nack($lease); insert into paid values ('x')";
+	is(work($answer =~ s/LEASE/$lease/r =~ s/\bID\b/$ids[1]/r, $does), 'QL001', "$answer misses a job that its worker has given back");
+}
+foreach my $first ('select queue_ack(LEASE)', 'select queue_reject(LEASE)', 'select queue_release(LEASE)')
+{
+	foreach my $make (\&leased, \&expired)
+	{
+		($lease) = $make->(1);
+		is(work("queue_ack($lease)", "insert into paid values ('x'); $first" =~ s/LEASE/$lease/r), 0, "an ack of the rest is no miss after its transaction's $first");
+	}
+}
+is(work("queue_ack($lease, '{}')"), 0, 'nor is an ack of no ids');
+my ($failed) = leased(1);
+$node->sql("select queue_nack($failed)");
+($lease) = leased(1);
+is(join('|', map { work("queue_ack_all(array[$_])") } $failed, "$failed, $lease"), 'QL001|1', 'queue_ack_all must finish something in any of its leases');
+
+# A result that cannot be stored.
+foreach my $result (q{'paid'::text}, q{repeat('1', 1048577)}, q{repeat('[', 500000)})
+{
+	($lease, @ids) = leased(1);
+	is(join('|', map { work("job_ack($lease, $ids[0], $result, strict => $_)") } 'null', 'true'), 'QL005|QL005', "the result $result");
+	is(work("job_ack($lease, $ids[0], $result, strict => false)") . '|' . rows_and_messages(), '0|1|0', 'with strict => false, it rejects its job');
+}
+($lease, @ids) = leased(1);
+like(($node->psql('postgres', "select job_ack($lease, $ids[0], 'paid'::text)"))[2], qr/HINT: .*pass this SQLSTATE to queue_fail/, 'the hint names queue_fail');
+is(work("queue_fail($lease, null, 'QL005')", 'select') . '|' . rows_and_messages(), '1|0|0', 'which makes a dead letter');
 
 ($lease, @ids) = leased(2, key => q{'key'});
 $node->sql("select queue_nack($lease, array[$ids[0]])");
 is(work("queue_ack($lease, array[$ids[1]])"), 'QL001', 'a message that a nack has taken along is missed if it is named');
-is(work("queue_ack($lease)"), 0, 'but not by an ack of what is left');
+($lease, @ids) = leased(3, key => q{'key'});
+$node->sql("select queue_nack($lease, array[$ids[1]])");
+is(work("queue_ack($lease)"), 1, 'but not by an ack of what is left');
 
 ($lease) = expired(1, options => '{"retry_limit": 0}');
 is(work("queue_ack($lease)"), 'QL001', 'a message without attempts is missed');
@@ -202,7 +244,7 @@ foreach my $call (
 }
 ($lease) = expired(2500);
 $node->sql("select queue_nack($lease)");
-is(work("queue_ack($lease)") . '|' . rows_and_messages(), '0|1|2500', 'a late nack of a whole lease keeps all its jobs');
+is(work("queue_ack($lease)") . '|' . rows_and_messages(), 'QL001|0|2500', 'a late nack of a whole lease keeps all its jobs');
 ($lease, @ids) = expired(3, key => q{'key'});
 $node->sql("select queue_nack($lease, array[$ids[1]])");
 is(join('|', work("queue_ack($lease, array[$ids[2]])"), work("queue_ack($lease)"), left()), 'QL001|1|2,3', 'a late nack takes the later jobs of its key along');
@@ -256,7 +298,7 @@ is(join('|', map { work("queue_ack($lease, array[$_])") } "$ids[0], $ids[1]", $i
 foreach my $case (
 	[ 'select queue_ack(LEASE)', 'commit', 'QL002' ], [ 'select queue_ack(LEASE)', 'rollback', 'commits' ],
 	[ 'select from qlog_messages where queue = QUEUE for update', 'commit', 'commits' ],
-	[ 'delete from qlog_messages where queue = QUEUE', 'commit', 'commits' ])
+	[ 'delete from qlog_messages where queue = QUEUE', 'commit', 'QL001' ])
 {
 	my ($statement, $end, $expected) = @$case;
 	my ($first, $second) = map { QlogWire->to($node) } 1, 2;
