@@ -9,6 +9,7 @@
 #include "pg/base/report.h"
 #include "pg/damage/unreadable.h"
 #include "pg/message/lease_ids.h"
+#include "pg/message/members.h"
 #include "pg/message/pop_limits.h"
 #include "pg/message/ttl.h"
 #include "pg/shared/latency.h"
@@ -66,6 +67,8 @@ pop_put_rows(Pop *pop, QlogPopEmit emit, void *context, uint8 *ids, QlogUnreadab
 		if ((message.flags & QLOG_TTL_FLAGS) != 0 && qlog_ttl_note(ttl, &loc, &message))
 			continue;
 		memcpy(ids + (size_t) n * QC_ID_SIZE, message.id, QC_ID_SIZE);
+		if (qlog_message_may_be_member(&message))
+			pop->has_members = true;
 		emit(context, &loc, &message, created_at, (QlogName) {name->text, name->len});
 		pop->locs[n++] = loc;
 		if (loc.is_first)
@@ -84,7 +87,10 @@ qlog_pop_read(Pop *pop, QlogPopEmit emit, void *context)
 	QlogUnreadable unread = {0};
 	QlogTtl		ttl = {.queue = pop->queue, .lease = pop->lease, .group = pop->group_id, .group_name = pop->group, .max = pop->nlocs};
 
+	pop->has_members = false;
 	pop_put_rows(pop, emit, context, ids, &unread, &ttl);
+	if (pop->has_members)
+		qlog_members_mark_lease(pop->lease);
 	for (uint32 i = 0; i < ttl.nexpired; i++)
 		qlog_pop_note_unseen(pop, ttl.expired[i].partition, ttl.expired[i].count);
 	qlog_ttl_finish(&ttl);
