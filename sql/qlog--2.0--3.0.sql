@@ -77,3 +77,26 @@ BEGIN
     END IF;
     PERFORM set_config('search_path', script_path, true);
 END $$;
+
+
+---- What a transaction with rows gives back is not delivered at once
+
+COMMENT ON FUNCTION queue_nack(bigint, uuid[], qlog_interval, text) IS
+'Gives messages of a lease back as failed, even if the transaction rolls back.
+They are retried, or become dead letters once they have used up retry_limit.
+Returns the number of messages, or 0 if the lease is gone.
+Errors: 55006 (the pop is uncommitted in another session, or a later message of an
+  ordered partition is already answered), 22023 (negative retry_after), 22004, 25006.';
+
+COMMENT ON FUNCTION queue_release(bigint, uuid[], qlog_interval) IS
+'Gives messages of a lease back without counting a failure, even if the transaction rolls
+  back.
+Returns the number of messages, or 0 if the lease is gone.
+Errors: 55006 (the pop is uncommitted in another session, or a later message of an
+  ordered partition is already answered), 22023 (negative delay), 22004, 25006.';
+
+COMMENT ON FUNCTION queue_back_off(bigint, uuid[], qlog_interval, text, boolean) IS
+'Gives messages back because another service is unavailable.
+Their partitions wait with them, and in an outage so does their consumer group.
+Returns the number of messages, or 0 if the lease is gone.
+Errors: those of queue_nack.';

@@ -159,8 +159,7 @@ Errors: QL001 (the ack missed a message), 22004 (message_ids is NULL), 55006, 25
 CREATE FUNCTION queue_nack(lease_id bigint, message_ids uuid[] DEFAULT NULL, retry_after qlog_interval DEFAULT NULL, reason text DEFAULT NULL) RETURNS bigint
 AS 'MODULE_PATHNAME', 'queue_nack' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_nack(bigint, uuid[], qlog_interval, text) IS
-'Gives messages of a lease back as failed, at once and even if the transaction rolls
-  back.
+'Gives messages of a lease back as failed, even if the transaction rolls back.
 They are retried, or become dead letters once they have used up retry_limit.
 Returns the number of messages, or 0 if the lease is gone.
 Errors: 55006 (the pop is uncommitted in another session, or a later message of an
@@ -343,8 +342,8 @@ Errors: 22004 (a lease id is NULL), and those of queue_ack.';
 CREATE FUNCTION queue_release(lease_id bigint, message_ids uuid[] DEFAULT NULL, delay qlog_interval DEFAULT NULL) RETURNS bigint
 AS 'MODULE_PATHNAME', 'queue_release' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_release(bigint, uuid[], qlog_interval) IS
-'Gives messages of a lease back without counting a failure, at once and even if the
-  transaction rolls back.
+'Gives messages of a lease back without counting a failure, even if the transaction rolls
+  back.
 Returns the number of messages, or 0 if the lease is gone.
 Errors: 55006 (the pop is uncommitted in another session, or a later message of an
   ordered partition is already answered), 22023 (negative delay), 22004, 25006.';
@@ -362,7 +361,7 @@ CREATE FUNCTION queue_back_off(lease_id bigint, message_ids uuid[] DEFAULT NULL,
                                reason text DEFAULT NULL, only_partition boolean DEFAULT false) RETURNS bigint
 AS 'MODULE_PATHNAME', 'queue_back_off' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_back_off(bigint, uuid[], qlog_interval, text, boolean) IS
-'Gives messages back because another service is unavailable, with immediate effect.
+'Gives messages back because another service is unavailable.
 Their partitions wait with them, and in an outage so does their consumer group.
 Returns the number of messages, or 0 if the lease is gone.
 Errors: those of queue_nack.';
