@@ -47,16 +47,16 @@ COMMIT;
 \set VERBOSITY default
 SELECT queue, partition, attempt, started_at <= finished_at, expires_at - finished_at = '24 h', result FROM job_outcomes;
 
--- A result is stored whole, or its job is dead at once. Neither that nor a deleted job harms the others.
+-- A result is stored whole, or the ack fails. With strict => false, its job is dead at once, and neither that nor a deleted job harms the others.
 SELECT count(*) FROM queue_push_batch_json('exports', '[1, 2, 3, 4, 5]');
 SELECT lease_id, array_agg(message_id) AS ids FROM queue_pop('exports', 5) GROUP BY 1 \gset
 SELECT job_ack(:lease_id, (:'ids'::uuid[])[1], repeat('1', 1048577), strict => true);
-SELECT job_ack(:lease_id, (:'ids'::uuid[])[1], 'NaN', strict => true);
+SELECT job_ack(:lease_id, (:'ids'::uuid[])[1], 'NaN');
 SELECT job_ack_batch('exports', :lease_id, :'ids', '{1}');
 SELECT job_ack_batch('exports', :lease_id, :'ids', keep => '0');
 SELECT job_ack_batch('exports', :lease_id, NULL);
 SELECT count(*) FROM queue_delete('exports', (:'ids'::uuid[])[4:4]);
-SELECT job_ack_batch('exports', :lease_id, :'ids', ARRAY[repeat('1', 1048576), repeat('1', 1048577), 'NaN', '4', NULL]);
+SELECT job_ack_batch('exports', :lease_id, :'ids', ARRAY[repeat('1', 1048576), repeat('1', 1048577), 'NaN', '4', NULL], strict => false);
 SELECT state, length(result::text), error FROM unnest(:'ids'::uuid[]) AS id, job_status('exports', id);
 
 -- A job that is named twice has one outcome.

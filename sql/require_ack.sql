@@ -77,7 +77,7 @@ INSERT INTO guarded VALUES ('reject');
 COMMIT;
 INSERT INTO guarded SELECT 'auto_ack' FROM queue_pop('guarded', auto_ack => true);
 
--- A late ack, one that was rolled back and a nack do not. A repeated ack keeps its own error.
+-- A late ack, one that was rolled back and a nack do not. A miss and a repeated ack keep their own errors.
 BEGIN;
 INSERT INTO guarded VALUES ('no: late ack');
 SELECT queue_ack(:a);

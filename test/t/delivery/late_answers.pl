@@ -173,7 +173,7 @@ is($db->query("insert into paid values ('twin'); select queue_ack($lease)")->{er
 # Another transaction deletes one job of a batch, or the worker gives it back.
 foreach my $answer (
 	'queue_ack(LEASE)', 'queue_ack(LEASE, array[IDS])', 'queue_ack_all(array[LEASE])', 'queue_reject(LEASE)', q{job_ack_batch('any', LEASE, array[IDS])},
-	'queue_ack(LEASE, strict => true)', q{json_array_length(queue_transaction('[{"op": "ack", "lease_id": LEASE}]')) + 1})
+	'queue_ack(LEASE, strict => true)', q{(queue_transaction('[{"op": "ack", "lease_id": LEASE}]')->0->>'acked')::int})
 {
 	($lease, @ids) = leased(3);
 	$node->sql("delete from qlog_messages where queue = '$queue' and message_id = $ids[1]");

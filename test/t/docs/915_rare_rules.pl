@@ -73,7 +73,7 @@ subtest 'a strict ack' => sub {
 	my $id = $db->value(q{select queue_push('strict', '1'), queue_push('strict', '2')});
 	$lease = $db->value(q{select lease_id from queue_pop('strict', 2)});
 	$db->value("select queue_delete('strict', '{$id}')");
-	is($db->value("select queue_ack($lease, strict => true)"), 1, 'without ids accepts a part of the lease');
+	is($db->value("select queue_ack($lease, strict => true)"), 1, 'without ids and without rows accepts a part of the lease');
 };
 
 subtest 'a COMMIT waits for a locked message' => sub {
@@ -178,8 +178,8 @@ subtest 'a refused result' => sub {
 	my ($lease, $ids) = leased('results');
 	my $ack = "select job_ack($lease, ($ids)[1], to_json(repeat('x', 2000000)), strict => %s)";
 
-	ok($db->query(sprintf $ack, 'true')->{error}, 'fails a strict job_ack');
-	is($db->value(sprintf $ack, 'false'), 0, 'and otherwise gives 0');
+	is($db->query(sprintf $ack, 'null')->{error}, 'QL005', 'fails job_ack');
+	is($db->value(sprintf $ack, 'false'), 0, 'unless strict is false, which gives 0');
 	is(states('results'), 'dead', 'and a dead letter');
 };
 

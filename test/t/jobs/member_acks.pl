@@ -14,11 +14,13 @@ my $db = QlogWire->to($node);
 my $queues = 0;
 my ($queue, $flow);
 
-# Opens a flow that stops at a failure, with two members in a new queue.
+# Opens a flow with two members in a new queue. By default, it stops at a failure.
 sub open_flow
 {
+	my $on_failure = shift // 'stop';
+
 	$queue = 'q' . ++$queues;
-	$flow = $db->value("begin; select flow_open('after $queue', on_failure => 'stop')");
+	$flow = $db->value("begin; select flow_open('after $queue', on_failure => '$on_failure')");
 	$db->value("select count(*) from flow_push_batch('$flow', '$queue', array['1', '2'], array['ann', 'bob']); commit");
 	return;
 }
@@ -75,10 +77,10 @@ is($db->value("select string_agg(state, ',') from flow_members('$flow')"), 'runn
 $db->value("begin; savepoint s; select queue_ack($lease); rollback to s; select queue_reject($lease); commit");
 is(ending(), 'dead,dead|0|1', 'nor does a reject in its place');
 
-open_flow();
+open_flow('hold');
 $lease = lease();
 $db->value("delete from qlog_messages where queue = '$queue' and partition = 'ann'");
-like($db->value("select queue_ack($lease)"), qr/^[01]$/, 'the rows of members do not fail the COMMIT of a miss');
+is($db->value("select queue_ack($lease)"), 1, 'the rows of members do not fail the COMMIT of a miss');
 
 # Other jobs.
 open_flow();

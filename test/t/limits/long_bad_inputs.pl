@@ -22,7 +22,7 @@ my %codes = (
 	"handler_set('q', BAD)" => '42883',
 	"schedule_next('\@daily', time_zone => BAD)" => '22023',
 	"job_step($job, 'step', BAD)" => '22P02',
-	"job_ack($job, BAD, strict => true)" => '22P02',
+	"job_ack($job, BAD, strict => true)" => 'QL005',
 	"job_long_jobs(kind => BAD)" => '22023',
 	"flow_open('q', on_failure => BAD)" => '22023');
 
