@@ -91,7 +91,10 @@ qc_withhold_end(QcState *st, const QcWithheld *message)
 	flight = withhold_find_flight(st, message);
 	timer = flight == NULL ? NULL : QC_AT(st, QcTimer, flight->timer);
 
-	/* A timer that has fired may go on with another purpose, or another transaction may withhold the message by now. */
+	/*
+	 * A timer that has fired may go on with another purpose, or another transaction may withhold
+	 * the message by now.
+	 */
 	if (timer == NULL || !timer->withholds || timer->in_line || timer->tick != message->until_tick)
 		return;
 	timer->withholds = 0;

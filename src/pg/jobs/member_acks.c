@@ -82,7 +82,10 @@ member_collect(List *jobs, QlogDone range)
 {
 	QcClaimant	locker;
 
-	/* Whoever cancels a flow locks its messages before the rows of its members, so we wait in that order too. */
+	/*
+	 * Whoever cancels a flow locks its messages before the rows of its members, so we wait in that
+	 * order too.
+	 */
 	while (qlog_claims_find(range.partition, range.first, range.count, &locker))
 		qlog_claimant_await_answering(locker, NULL, 0);
 	for (uint32 i = 0; i < range.count; i++)
