@@ -45,6 +45,16 @@ sub _spell_out_defaults
 	return;
 }
 
+# The dump of 2.0 has retentions of 0. A restore makes them the least that can be set, which has the same effect.
+sub _expect_least_retentions
+{
+	my ($path) = @_;
+	my $lines = slurp_file($path) =~ s/\|retention\|0 s$/|retention|1 us/mr =~ s/\|retention_bytes\|0$/|retention_bytes|1/mr;
+
+	unlink $path;
+	return append_to_file($path, $lines);
+}
+
 # Unpacks the clusters of a release. Skips the whole test if they cannot be had.
 sub new
 {
@@ -53,6 +63,7 @@ sub new
 
 	system_or_bail('tar', '-xJf', QlogHistory::archive($release, 'clusters'), '-C', $dir);
 	_spell_out_defaults($_) foreach $release =~ /^1\./ ? glob "$dir/*.sql" : ();
+	_expect_least_retentions("$dir/dump/look_dump.out") if $release eq '2.0';
 	my $lapsed = strftime("%Y-%m-%d\n", gmtime) ge slurp_file("$dir/LAPSES");
 	return bless { release => $release, dir => $dir, lapsed => $lapsed, nodes => 0 }, $class;
 }
