@@ -20,6 +20,7 @@ use PostgreSQL::Test::Utils;
 my $jobs = 'create extension qlog_jobs schema qlog;';
 my $payments = 'set role app;' . slurp_file("$ENV{TEST_INPUTS}/released/doc/clients/schema.sql") . ';';
 my $push_payments = q{select queue_push(q, json_build_object('id', n, 'amount', n)) from unnest('{urgent,payments,payments}'::text[]) with ordinality t(q, n);};
+my $push_event = q{select queue_push('webhooks', '[]', 'shop')};
 my $are_paid = 'count(*) = 3 from payment';
 
 sub acked { return "acked >= $_[1] from qlog_stat_queues where queue = '$_[0]'" }
@@ -172,11 +173,21 @@ return {
 			{ block => qr/fetch\(String/, before => $node_service, until => 'count(*) >= 100 from embeddings' },
 			{
 				block => qr/def deliver/,
+				sql => $push_event,
 				before => $python_service . <<~'PYTHON',
-					import psycopg, qlog_pg
+					import psycopg
 					with psycopg.connect() as db:
-					    qlog_pg.push(db, "webhooks", {"url": os.environ["EMBED_URL"], "event": []})
+					    db.execute("UPDATE receivers SET url = %s", [os.environ["EMBED_URL"]])
 					PYTHON
+				until => acked('webhooks', 1)
+			},
+			{
+				block => qr/webhooks: \{/,
+				sql => $push_event,
+				before => $node_service . <<~'JS',
+					import pg from 'pg';
+					await new pg.Pool().query('UPDATE receivers SET url = $1', [process.env.EMBED_URL]);
+					JS
 				until => acked('webhooks', 1)
 			} ]
 	},
@@ -203,9 +214,7 @@ return {
 			} ]
 	},
 	'doc/howto/throttling.md' => {
-		blocks => [
-			{ block => qr/def bill/, until => acked('bills', 1) },
-			{ block => qr/def call/, sql => q{select queue_push('calls', '1', 'eve')}, until => q{count(*) = 1 from turn where tenant = 'eve'} } ]
+		blocks => [ { block => qr/def call/, sql => q{select queue_push('calls', '1', 'eve')}, until => q{count(*) = 1 from turn where tenant = 'eve'} } ]
 	},
 	'doc/howto/workers.md' => { setup => $payments },
 	'doc/operations/backup.md' => { setup => q{set role app; select queue_push('orders', '1')} },
