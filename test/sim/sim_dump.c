@@ -149,6 +149,10 @@ dump_once(SimProc *p)
 	digest = digest_queues(server->st);
 	rest(p, DUMP_STEPS);
 
+	/* Outlast the removal of a dropped log, which waits for a snapshot. */
+	for (uint32_t n = DUMP_STEPS; n > 0 && qc_log_listed(server->st, QC_LOGS_DROPPED) != NULL && goes_on(p); n--)
+		continue;
+
 	/*
 	 * Others append while this process writes, so repeat that until the logs are written to their
 	 * ends.
@@ -159,6 +163,23 @@ dump_once(SimProc *p)
 			return;
 	}
 	replay_and_compare(p, digest);
+}
+
+void
+sim_dump_check_orphans(SimServer *server)
+{
+	SimProc    *p = &server->procs[SIM_BOOT_PROC];
+	uint64_t   *logs;
+	uint32_t	n;
+
+	if (qc_dir_logs(sim_disk_io(server->world->disk), QC_LAYOUT_FLAT, &logs, &n, &p->err) != QC_OK)
+		return;
+	for (uint32_t i = 0; i < n; i++)
+	{
+		if (qc_log_by_id(server->st, logs[i]) == NULL)
+			(void) sim_world_fail(server->world, "a start leaves the log %llu, which nothing needs", (unsigned long long) logs[i]);
+	}
+	free(logs);
 }
 
 void

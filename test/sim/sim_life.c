@@ -103,6 +103,8 @@ boot(SimWorld *w, uint32_t crashes, bool faults)
 			(void) sim_world_fail(w, "recovery failed");
 		return NULL;
 	}
+	if (w->config.dumps)
+		sim_dump_check_orphans(server);
 	if (sim_look(server))
 		return server;
 	sim_server_free(server);

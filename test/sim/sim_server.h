@@ -495,6 +495,9 @@ extern void sim_dedup_spoil(SimWorld *w);
 
 extern void sim_dump_main(SimProc *p);
 
+/* After a start: no directory is left of the logs that were kept for a dump. */
+extern void sim_dump_check_orphans(SimServer *server);
+
 /* ---- sim_look.c ---- */
 
 /* Judge a server that has just recovered: everything it shows, and its state. */

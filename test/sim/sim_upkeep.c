@@ -11,6 +11,7 @@
 #include "core/delivery/due.h"
 #include "core/delivery/group.h"
 #include "core/delivery/lease.h"
+#include "core/space/dumped.h"
 #include "core/state/timer.h"
 
 #include <stdlib.h>
@@ -72,19 +73,35 @@ dump(SimProc *p)
 	return status;
 }
 
-/* What is left behind is a directory that nobody knows: the next start puts it away. */
+/*
+ * What is left behind is a directory that nobody knows: the next start puts it away. A log of which a dump keeps files
+ * stays in the batch.
+ */
 static void
 remove_logs(SimProc *p)
 {
 	SimBatch   *batch = &p->server->batch;
+	uint64_t	dumped = p->server->dumped_seq;
+	uint64_t	unread[SIM_REMOVE_MAX];
+	uint32_t	nunread = 0;
+	uint32_t	nkept = 0;
+	QcStatus	status = QC_OK;
 
-	if (p->server->dumped_seq != 0)
-		return;
 	p->server->changing_files++;
-	if (qc_log_remove_files(&p->files, batch->logs, batch->nlogs, &p->err) != QC_OK)
+	for (uint32_t i = 0; i < batch->nlogs && status == QC_OK; i++)
+	{
+		uint64_t	kept_from;
+
+		status = qc_dumped_trim(&p->files, batch->logs[i], dumped, &kept_from, &p->err);
+		if (kept_from == 0)
+			unread[nunread++] = batch->logs[i];
+		else
+			batch->logs[nkept++] = batch->logs[i];
+	}
+	if (status != QC_OK || qc_log_remove_files(&p->files, unread, nunread, &p->err) != QC_OK)
 		sim_broken(p, "removing a log");
 	p->server->changing_files--;
-	batch->nlogs = 0;
+	batch->nlogs = nkept;
 }
 
 /* Store the batch; it is kept when it cannot be, as its rows are clean in the state. */

@@ -225,6 +225,23 @@ qlog_guard_confirm(QlogConfirm *confirm, uint64 seq, XLogRecPtr lsn, uint32 deci
 	return n;
 }
 
+uint64
+qlog_guard_confirm_newest(void)
+{
+	static QlogConfirm confirm;
+	uint64		seq;
+	QcError		ignored;
+
+	if (qlog_confirm_credit(&confirm, QLOG_DECISIONS_OWN, &ignored) != QC_OK)
+		return 0;
+	qlog_guard_flag(true);
+	seq = qlog_newest_seq();
+	qlog_guard_wait_inserted(seq);
+	(void) qlog_guard_confirm(&confirm, seq, qlog_guard_barrier(seq), QLOG_DECISIONS_OWN);
+	qlog_guard_flag(false);
+	return confirm.small.plan.seq == seq + 1 ? seq + 1 : 0;
+}
+
 /*
  * A start has just confirmed all its entries. A confirm that follows the seq which it confirms speaks for
  * itself (F1), or each checkpoint would cause the next. If the log has no room, the checkpoint matters more:
@@ -233,21 +250,14 @@ qlog_guard_confirm(QlogConfirm *confirm, uint64 seq, XLogRecPtr lsn, uint32 deci
 void
 qlog_guard_vouch(uint64 mark)
 {
-	static QlogConfirm confirm;
 	static uint64 quiet_seq;
-	uint64		seq;
-	QcError		ignored;
 
-	if (mark <= qlog_shared->barrier_seq || mark == quiet_seq || pg_atomic_read_u32(&qlog_shared->gate) != QLOG_GATE_READY ||
-		qlog_confirm_credit(&confirm, QLOG_DECISIONS_OWN, &ignored) != QC_OK)
-		return;
-	qlog_guard_flag(true);
-	seq = qlog_newest_seq();
-	qlog_guard_wait_inserted(seq);
-	(void) qlog_guard_confirm(&confirm, seq, qlog_guard_barrier(seq), QLOG_DECISIONS_OWN);
-	qlog_guard_flag(false);
-	if (confirm.small.plan.seq == seq + 1)
-		quiet_seq = seq + 1;
+	if (mark > qlog_shared->barrier_seq && mark != quiet_seq && pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_READY)
+	{
+		uint64		seq = qlog_guard_confirm_newest();
+
+		quiet_seq = Max(quiet_seq, seq);
+	}
 }
 
 /*

@@ -94,6 +94,12 @@ extern XLogRecPtr qlog_guard_barrier_in_passing(uint64 seq);
 extern void qlog_guard_announce(uint64 seq);
 
 /*
+ * For the checkpointer: write a barrier and a confirm for the newest seq, as a guard would. Returns the seq of that confirm,
+ * or 0 if another entry came first or the log has no room.
+ */
+extern uint64 qlog_guard_confirm_newest(void);
+
+/*
  * For the checkpointer: announce the mark of a diverted checkpoint as a guard would, with a barrier and a
  * confirm (W5). A backup that begins later has neither that barrier nor the checkpoint, so its logs must vouch for the mark.
  */

@@ -56,10 +56,11 @@ heartbeat_take_xid(void)
  * wraparound PostgreSQL refuses new xids. The work then goes on without a heartbeat, since no
  * table can change either, and the background process must survive.
  */
-void
+bool
 qlog_heartbeat_commit_empty(void)
 {
 	MemoryContext caller = CurrentMemoryContext;
+	volatile bool is_committed = false;
 
 	Assert(!IsTransactionState() && !qlog_holds_state());
 	PG_TRY();
@@ -67,6 +68,7 @@ qlog_heartbeat_commit_empty(void)
 		StartTransactionCommand();
 		heartbeat_take_xid();
 		CommitTransactionCommand();
+		is_committed = true;
 	}
 	PG_CATCH();
 	{
@@ -78,6 +80,7 @@ qlog_heartbeat_commit_empty(void)
 	}
 	PG_END_TRY();
 	MemoryContextSwitchTo(caller);
+	return is_committed;
 }
 
 /* Does work on this queue go into the WAL, so that it needs heartbeats? */
@@ -141,7 +144,7 @@ void
 qlog_heartbeat_duty(void)
 {
 	if (qlog_state->replicating && !heartbeat_is_fresh(QLOG_HEARTBEAT_MS))
-		qlog_heartbeat_commit_empty();
+		(void) qlog_heartbeat_commit_empty();
 }
 
 /*
@@ -157,7 +160,7 @@ qlog_heartbeat_serve(void)
 
 	if (served >= asked)
 		return;
-	qlog_heartbeat_commit_empty();
+	(void) qlog_heartbeat_commit_empty();
 
 	/* Advance `served` to `asked`, unless another process has advanced it further meanwhile. */
 	while (served < asked && !pg_atomic_compare_exchange_u64(&heartbeats->served, &served, asked))

@@ -32,8 +32,8 @@ extern bool qlog_heartbeat_is_due(const QcOptions *queue);
 /* Before such work of a background process, outside a transaction. It commits the heartbeat itself. */
 extern void qlog_heartbeat_duty(void);
 
-/* Commit a heartbeat, due or not. For background processes, outside a transaction. */
-extern void qlog_heartbeat_commit_empty(void);
+/* Commit a heartbeat, due or not, and return whether that has worked. For background processes, outside a transaction. */
+extern bool qlog_heartbeat_commit_empty(void);
 
 /* Commit a heartbeat if a backend waits for one. For background processes, outside a transaction. */
 extern void qlog_heartbeat_serve(void);

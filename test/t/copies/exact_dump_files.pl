@@ -3,6 +3,8 @@
 use strict;
 use warnings;
 
+use File::Basename 'dirname';
+use File::Path 'rmtree';
 use PostgreSQL::Test::Utils;
 use QlogExactDump;
 use QlogNode;
@@ -16,7 +18,7 @@ my $node = QlogNode->started(
 		'qlog.reclaim_naptime = 100', 'qlog.retention_naptime = 100', 'qlog.snapshot_interval = 1', 'qlog.checkpoint_timeout = 100'
 	]);
 
-$node->sql('create table orders (id int primary key)');
+$node->sql('create table orders (id int primary key); create table notes (id int)');
 
 # Pushes 300 messages, which fill three files. Returns the first file that has no earlier message.
 sub fill_files
@@ -62,16 +64,108 @@ is(read_dump($dump), 0, 'and has none of the later messages');
 $dump->close;
 
 my %old_file = map { $_ => fill_files($_) } qw(purged dropped);
+$node->sql(q{select queue_create('idle'); select qlog_checkpoint(true); select queue_create('new')});
 $dump = begin_dump($node, 'postgres');
-my $new_file = fill_files('purged');
-$node->sql(q{select queue_purge('purged'), queue_drop('dropped'); select qlog_checkpoint(true)});
-await_removal($new_file, 'a file that began after the cut is reclaimed during the dump');
+my %new_file = map { $_ => fill_files($_) } qw(purged dropped idle new later);
+my $later_log = dirname($new_file{later});
+$node->sql(q{select queue_purge('purged'); select queue_drop(unnest('{dropped, idle, new, later}'::text[])); select qlog_checkpoint(true)});
+await_removal($new_file{$_}, "a file of the $_ queue that began after the cut goes during the dump") foreach sort keys %new_file;
+await_removal($later_log, 'so does the whole log of the later queue');
 ok(-e $old_file{$_}, "the dump keeps an older file of the $_ queue") foreach sort keys %old_file;
 is(read_dump($dump), 600, 'the dump has the messages that were purged and dropped after its snapshot');
 is(read_dump($dump), 600, 'it can read them again');
 is(keeps_files(), 't', 'qlog_health names the dump');
 $dump->close;
 await_removal($old_file{$_}, "the file of the $_ queue goes once the dump has ended") foreach sort keys %old_file;
+
+# The checkpoint no longer has the log of a dropped queue, but its snapshot may.
+foreach my $source ('checkpoint', 'snapshot')
+{
+	my $log = dirname(fill_files('crashed'));
+
+	$dump = begin_dump($node, 'postgres');
+	my $later_file = fill_files('crashed');
+	$node->sql(q{select queue_drop('crashed'); select qlog_checkpoint(true)});
+	$node->wait_until(sub { !-e $later_file }, "the removal of $later_file");
+	ok(-d $log, 'a dump keeps a part of a dropped log');
+	$node->stop('immediate');
+	rmtree($node->qlog_dir . '/store') or die "no store: $!" if $source eq 'snapshot';
+	$node->start;
+	$node->wait_until(sub { !(() = glob "$log*") }, "the removal of $log");
+	is($node->sql(q{select count(*) from qlog_messages}), 0, "after a crash, a start from the $source removes it");
+}
+
+# Returns a serializable transaction that has read the orders.
+sub begin_blocker
+{
+	my $session = session_of($node, 'postgres');
+
+	$session->value('begin isolation level serializable; select count(*) from orders');
+	return $session;
+}
+
+# Returns a session that waits for a safe snapshot, as pg_dump --serializable-deferrable does.
+sub begin_deferrable_dump
+{
+	my $session = session_of($node, 'postgres');
+
+	$session->value($_) foreach q{select pg_catalog.set_config('search_path', '', false)}, 'begin',
+	  'SET TRANSACTION ISOLATION LEVEL SERIALIZABLE, READ ONLY, DEFERRABLE';
+	$session->send_query('select 1');
+	$node->poll_wait_event('SafeSnapshot');
+	return $session;
+}
+
+# Fills and purges a queue, until that happens behind the files that a dump keeps.
+sub reclaims_later_files
+{
+	my ($name) = @_;
+	my @files;
+
+	$node->wait_until(
+		sub {
+			push @files, fill_files('purged');
+			$node->sql(q{select queue_purge('purged'); select qlog_checkpoint(true); select pg_sleep(0.5)});
+			return grep { !-e } @files;
+		},
+		'the removal of a later file');
+	return pass($name);
+}
+
+# The first snapshot proves safe, although one of the two transactions ends long before the other.
+fill_files('waiting');
+my @blockers = map { begin_blocker() } 1, 2;
+$dump = begin_deferrable_dump();
+$node->sql(q{insert into orders values (1); select queue_purge('waiting')});
+foreach my $blocker (@blockers)
+{
+	reclaims_later_files('files are reclaimed while a dump waits for a safe snapshot');
+	$blocker->value('commit');
+}
+$dump->result;
+is(read_dump($dump), 300, 'that dump has the messages of its snapshot');
+$dump->close;
+
+# The first transaction has missed a commit, and then writes. So the dump takes another snapshot, and waits again.
+@blockers = begin_blocker();
+$node->sql('begin isolation level serializable; insert into orders values (2); commit');
+push @blockers, begin_blocker();
+$dump = begin_deferrable_dump();
+reclaims_later_files('files are reclaimed beside a snapshot that will prove unsafe');
+fill_files('waiting');
+
+# On an idle server, one snapshot of the checkpoint replaces all others. The next cut must lie above it.
+my $last_file = fill_files('purged');
+$node->sql(q{select queue_purge('purged'); select qlog_checkpoint(true)});
+await_removal($last_file, 'the files go also when the server falls idle');
+$blockers[0]->value('insert into notes values (3); commit');
+$node->poll_sql('select cardinality(pg_safe_snapshot_blocking_pids(' . $dump->pid . ')) = 1');
+$node->sql(q{insert into orders values (4); select queue_purge('waiting')});
+reclaims_later_files('and beside the next one');
+$blockers[1]->value('commit');
+$dump->result;
+is(read_dump($dump), 300, 'the dump has the messages of that later snapshot');
+$dump->close;
 
 $node->sql(q{select queue_push('mail', '1')});
 $node->sql('create schema "Early"; create table "Early".lines (id int references orders)');
