@@ -148,6 +148,17 @@ $node->kill9_everything;
 $node->start;
 await_words('and leaves after it', @kept);
 
+# Retention reaches a purged partition without logging anything, and only after the purge's checkpoint is over.
+sub set_retention_naptime { return $node->sql("alter system set qlog.retention_naptime = '$_[0]'; select pg_reload_conf()") }
+
+set_retention_naptime('1d');
+fail_in('unlogged');
+$node->sql(q{select qlog_checkpoint(); select queue_purge('unlogged')});
+$node->wait_until(sub { words_on_disk($node, '/qlog') !~ /unlogged/ }, 'the logs to lose the error');
+$node->poll_sql(q{select state = 'idle' from qlog_stat_workers where role = 'checkpointer'});
+set_retention_naptime('100ms');
+await_words('an error leaves an idle server, although no entry follows the purge', @kept);
+
 foreach my $server (@servers)
 {
 	is( $server->sql(q{select string_agg(substring(last_error from '<(.*)@'), ' ' order by queue collate "C") from qlog_messages}),
