@@ -84,14 +84,25 @@ sub drop
 	return $node->sql(q{select queue_drop('backlog')});
 }
 
+sub has_unused_end
+{
+	my ($path) = @_;
+	my $size = (-s $path) || 0;
+
+	return $size > 1e5 && (eval { slurp_file($path, $size - 1e5) } // '') =~ /\A\0+\z/;
+}
+
 # Closing a file frees its unused end, which might hold a snapshot. Here the other program takes that space too.
+# Reclaim may also have closed a file during the push, so the backlog can lie in several.
 sub consume_on_tight_disk
 {
+	my $log = $node->sql(q{select log_id from qlog_queues where queue = 'backlog'});
+
 	fill_disk_after(
 		sub {
 			consume();
 			QlogSmallDisk::ballast('tight', 'rest');
-			$node->wait_until(sub { grep { abs(((-s) || 0) - 45e6) < 1e5 } glob "$directory/qlog/q*/*.qlog" }, "the end of the backlog's file to go");
+			$node->wait_until(sub { !grep { has_unused_end($_) } glob "$directory/qlog/q$log/*.qlog" }, "the end of the backlog's file to go");
 		});
 	return;
 }
@@ -199,7 +210,17 @@ $node->poll_sql("select disk_free > $free_without_backlog - 20 * $MB and not pus
 configure(disk_high_pct => 100);
 QlogSmallDisk::ballast('ballast', $node->sql('select disk_free from qlog_stat_log') - 12 * $MB);
 my $bulk = q{select count(queue_push('bulk', '0', 'k' || g)) from generate_series(1, 40000) g};
-my (undef, undef, $error) = $node->psql('postgres', "\\set VERBOSITY verbose\n$bulk");
+my $error;
+
+# The push takes room for its keys and for its logs in turns, so a log may meet the full disk first. The logs keep their room for the next try.
+$node->wait_until(
+	sub {
+		$node->sql('select qlog_checkpoint()');
+		$error = ($node->psql('postgres', "\\set VERBOSITY verbose\n$bulk"))[2];
+		note $error;
+		return $error !~ /53100/ || $error =~ /new partitions/;
+	},
+	'a push for which the logs have room');
 like($error, qr/53100: could not push.*has no room to store the new partitions.*HINT:  Make room/s, 'a push of too many new keys is refused');
 is($node->sqlstate('select qlog_checkpoint()'), undef, 'checkpoints go on');
 QlogSmallDisk::drop_ballast('ballast');
