@@ -75,6 +75,11 @@ typedef enum QcMutant
 	QC_MUTANT_ANY_SALT,			/* a start takes the files of another log for its own */
 	QC_MUTANT_SYNC_COVERS_LATER,	/* a sync counts for entries that were written while it ran */
 	QC_MUTANT_PRUNE_SKIPS_FILE, /* a pruned index leaves out its first file */
+	QC_MUTANT_NO_REFILL,		/* a start leaves the holes below the mark as they are */
+	QC_MUTANT_REFILL_NO_GROWTH, /* a closed file that was cut short is not lengthened */
+	QC_MUTANT_RESCUE_KEEPS_NOTHING, /* a rescue forgets the entries that only the logs have */
+	QC_MUTANT_LOST_END_TRUSTED, /* logs may end before the witness, whatever the WAL lacks */
+	QC_MUTANT_SHORT_LOG_TRUSTED,	/* a short log needs no grant, whatever the WAL lacks */
 } QcMutant;
 
 #ifdef QC_MUTANTS

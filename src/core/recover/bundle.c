@@ -69,22 +69,27 @@ qc_recover_frames(QcRecovery *rc, const QcRecord *record, QcReader *frames, QcEr
 	return status;
 }
 
-/* May a message of the record have a dedup id? If it cannot be read, the rebuild of the ids reports that. */
-static bool
-bundle_may_have_dedups(QcRecovery *rc, const QcRecord *record)
+bool
+qc_recover_frames_have_dedups(QcReader frames, uint32_t count)
 {
-	QcReader	frames;
 	QcMessage	message;
-	QcError		ignored;
 
-	if (qc_recover_frames(rc, record, &frames, &ignored) != QC_OK)
-		return true;
-	for (uint32_t i = 0; i < record->count; i++)
+	for (uint32_t i = 0; i < count; i++)
 	{
 		if (qc_frame_get(&frames, &message, NULL) != QC_OK || message.dedup_len > 0)
 			return true;
 	}
 	return false;
+}
+
+/* May a message of the record have a dedup id? If it cannot be read, the rebuild of the ids reports that. */
+static bool
+bundle_may_have_dedups(QcRecovery *rc, const QcRecord *record)
+{
+	QcReader	frames;
+	QcError		ignored;
+
+	return qc_recover_frames(rc, record, &frames, &ignored) != QC_OK || qc_recover_frames_have_dedups(frames, record->count);
 }
 
 /* Add the positions and the place of a message record to the bundle's last part. */

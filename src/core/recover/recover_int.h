@@ -29,6 +29,7 @@ typedef struct QcLogTail
 	bool		known;			/* the checkpoint knows it */
 	bool		gone;			/* renamed away */
 	bool		lost;			/* files that the checkpoint expects are missing or damaged */
+	QcScanPlace lost_at;		/* ... and where it expects the log to end */
 	uint64_t	start_file;		/* where records above the mark begin; 0 if none is read */
 	uint64_t	start_position;
 	QcScan	   *scan;			/* NULL if nothing is left to read */
@@ -213,6 +214,7 @@ typedef struct QcCoverage
 	uint64_t	durable;		/* as `needed`, for the other entries */
 	uint64_t	first;			/* the latest run of these without a hole */
 	uint64_t	last;
+	bool		completes_logs; /* the logs end before the witness, and it has all work in between */
 } QcCoverage;
 
 /* One record of a parcel. */
@@ -294,7 +296,8 @@ typedef struct QcRecovery
 	uint64_t	last_seen;		/* the last seq from the hard fault on that a log has */
 	uint64_t	confirmed;		/* the largest seq that the entries from there on confirm */
 	uint64_t	nreleased;		/* messages released because their pops never committed */
-	uint32_t	nlost;			/* logs that are lost */
+	uint32_t	nlost;			/* logs that are lost, unless the WAL mends them */
+	bool		has_missing_log;	/* one of them is gone, and not merely too short */
 	QcError		lost_error;		/* the error of the first lost log */
 	uint64_t	ticks;
 	const char *phase;			/* the phase that was reported last */
@@ -439,6 +442,9 @@ extern void qc_bundle_sort(QcBundle *bundle);
 /* Get a reader for the frames of a message record. It is valid until the next call. */
 extern QcStatus qc_recover_frames(QcRecovery *rc, const QcRecord *record, QcReader *frames, QcError *err);
 
+/* Does one of these frames have a dedup id, or is it unreadable? */
+extern bool qc_recover_frames_have_dedups(QcReader frames, uint32_t count);
+
 /* ---- epochs ---- */
 
 /* Reset rc->epochs to the epochs of the state. */
@@ -535,6 +541,15 @@ extern QcStatus qc_rescue_load(QcRecovery *rc, QcError *err);
 /* The step "survey": set `last`, `confirmed` and `lost` of a rescue that has just begun. */
 extern QcStatus qc_rescue_survey(QcRecovery *rc, QcError *err);
 
+/*
+ * After replay, survey the entries [first, last] as if the logs lacked them all. Only `lost` and
+ * `has_local_queue` of *survey are of use.
+ */
+extern QcStatus qc_rescue_survey_range(QcRecovery *rc, uint64_t first, uint64_t last, QcRescue *survey, QcError *err);
+
+/* Set rc->cover.completes_logs if the logs end before the witness, and the stash has all work in between (R11). */
+extern QcStatus qc_rescue_survey_lost_end(QcRecovery *rc, QcError *err);
+
 /* Begin a walk over the logs from `from` on. It moves the tails. */
 extern QcStatus qc_rescue_walk(QcRecovery *rc, QcError *err);
 
@@ -586,7 +601,7 @@ extern void qc_salvage_log(QcRecovery *rc, QcLogTail *tail, const QcError *why);
 /* Refuse the start if logs are lost, unless exactly that many may be given up. */
 extern QcStatus qc_salvage_judge_logs(QcRecovery *rc, QcError *err);
 
-/* Continue a lost log in a new file, and put its queues out of service. */
+/* Continue a lost log in a new file, and put its queues out of service unless it was spared. */
 extern QcStatus qc_salvage_renew_log(QcRecovery *rc, QcLogTail *tail, QcLog *log, QcError *err);
 
 /* ---- parcels ---- */
@@ -667,6 +682,9 @@ extern QcStatus qc_recover_cut(QcRecovery *rc, QcError *err);
 
 /* Remove the files derived from a log file, or they would be trusted for its new contents. */
 extern QcStatus qc_recover_remove_indexes(QcFiles *files, uint64_t log, uint64_t file, QcError *err);
+
+/* After replay, stop counting the logs as lost if they are only too short, and the WAL has all that they lack. */
+extern QcStatus qc_refill_spare_logs(QcRecovery *rc, QcError *err);
 
 /* Write the stash's records into the holes below the mark. */
 extern QcStatus qc_recover_refill(QcRecovery *rc, QcError *err);

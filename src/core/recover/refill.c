@@ -1,177 +1,37 @@
 /*
  * refill.c
- *		Writing the records that the WAL still has into the holes of a log (contract in refill.h).
+ *		Writing the records that the WAL still has into the holes that refill_find.c has found (contract in refill.h).
  */
 #include "core/recover/refill.h"
 
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/base/mutant.h"
 #include "core/checkpoint/rouse.h"
 #include "core/dir/salt.h"
 #include "core/read/verify.h"
 #include "core/recover/recover_int.h"
 #include "core/space/live.h"
+#include "core/state/travel.h"
 
-/* The offset of the first record that a hole can take. */
-static uint64_t
-refill_begin(const QcHole *hole)
+QcStatus
+qc_refill_read(QcFiles *files, const QcHolePart *part, uint8_t **bytes, size_t *len, QcError *err)
 {
-	return hole->position == 0 ? QC_FILE_HEADER_SIZE : hole->position;
-}
+	uint64_t	size = 0;
+	QcStatus	status = part->is_missing ? QC_OK : qc_files_size(files, part->log, part->file, false, &size, err);
+	uint64_t	end = size < part->end ? size : part->end;
 
-/* Read the present bytes of a hole. The caller frees *bytes in any case. */
-static QcStatus
-refill_read(const QcRefill *refill, const QcHole *hole, uint8_t **bytes, QcError *err)
-{
-	size_t		len = (size_t) (hole->end - hole->position);
-
-	*bytes = malloc(len);
+	*len = end > part->position ? (size_t) (end - part->position) : 0;
+	*bytes = malloc(*len + 1);
 	if (*bytes == NULL)
 	{
 		(void) qc_error_no_memory(err);
 		return QC_FULL;
 	}
-	return qc_files_read(refill->files, hole->log, hole->file, hole->position, *bytes, len, err);
-}
-
-/* ---- finding ---- */
-
-/* A search through one log. */
-typedef struct HoleSearch
-{
-	QcRefill   *refill;
-	QcScan		scan;
-	uint64_t	through;		/* the last seq before the scan's stop */
-	QcNeighbour last;			/* the record that was read last */
-	QcScanPlace behind;			/* the place behind it */
-} HoleSearch;
-
-/* Find the file in which the entry `from` may begin. A file with an unreadable header tells nothing. */
-static QcStatus
-refill_first_file(QcFiles *files, uint64_t log, uint64_t from, uint64_t newest, uint64_t *file, QcError *err)
-{
-	uint64_t   *ids;
-	uint32_t	n;
-	QcStatus	status = qc_dir_files(files->io, files->layout, log, &ids, &n, err);
-
-	if (status != QC_OK)
+	if (status != QC_OK || *len == 0)
 		return status;
-	for (*file = newest; n > 0; n--)
-	{
-		uint8_t		bytes[QC_FILE_HEADER_SIZE];
-		QcFileHeader header;
-
-		if (ids[n - 1] > newest)
-			continue;
-		*file = ids[n - 1];
-		if (qc_files_read(files, log, *file, 0, bytes, sizeof(bytes), NULL) == QC_OK &&
-			qc_file_header_decode(bytes, sizeof(bytes), &header, NULL) == QC_OK && header.first_seq < from)
-			break;
-	}
-	free(ids);
-	return QC_OK;
-}
-
-static QcNeighbour
-refill_neighbour(const QcRecord *record)
-{
-	return (QcNeighbour) {record->seq, record->count > 0, record->partition, record->first};
-}
-
-/*
- * Add the hole from `place` to the record `next` at `to`. Reclaim may have removed records between
- * the two, unless the hole is known to be damage within one file or at the end of one.
- */
-static QcStatus
-refill_add_hole(HoleSearch *search, QcScanPlace place, QcScanPlace to, QcNeighbour next, bool is_damage, QcError *err)
-{
-	QcRefill   *refill = search->refill;
-	QcHole		hole = {.log = search->scan.log, .file = place.file, .position = place.position, .end = to.position,
-		.ends_file = to.file != place.file, .after = search->last, .before = next,
-		.last_seq = next.seq != 0 ? next.seq : search->through};
-	uint8_t    *bytes = NULL;
-	QcStatus	status = QC_OK;
-
-	if (hole.ends_file)
-		status = qc_files_size(refill->files, hole.log, hole.file, false, &hole.end, err);
-	if (status == QC_MISSING)
-		return QC_OK;
-	if (status != QC_OK || hole.end < refill_begin(&hole) + QC_RECORD_HEADER_SIZE)
-		return status;
-	hole.all.is_unusable = !is_damage || to.file > place.file + 1 || search->behind.file + 1 < place.file;
-	status = refill_read(refill, &hole, &bytes, err);
-	if (status == QC_OK)
-		status = qc_array_grow(&refill->holes, &refill->cap_holes, refill->nholes + 1, sizeof(QcHole), err);
-	if (status == QC_OK)
-	{
-		hole.digest = qc_digest(bytes, (size_t) (hole.end - hole.position));
-		refill->holes[refill->nholes++] = hole;
-	}
-	free(bytes);
-	return status;
-}
-
-/* Read the next record, and add the hole before it. Returns QC_END at the scan's stop. */
-static QcStatus
-refill_find_next(HoleSearch *search, QcError *err)
-{
-	QcScan	   *scan = &search->scan;
-	QcScanPlace from = search->behind;
-	QcScanPlace to = scan->stop;
-	QcNeighbour next = {0};
-	QcStatus	status = qc_scan_next(scan, err);
-	bool		is_damage = status == QC_END && scan->end != QC_SCAN_CLEAN && qc_scan_file(scan) <= to.file;
-	bool		is_last;
-
-	if (is_damage)
-	{
-		from = (QcScanPlace) {qc_scan_file(scan), scan->position};
-		status = qc_scan_resync(scan, err);
-	}
-	if (status != QC_OK && status != QC_END)
-		return status;
-	is_last = status == QC_END || scan->record.seq > search->through;
-	if (!is_last)
-	{
-		to = (QcScanPlace) {qc_scan_file(scan), scan->position};
-		next = refill_neighbour(&scan->record);
-	}
-
-	/* An active file that should have records and shows none has lost its header with them. */
-	if (is_last && !is_damage && to.position > QC_FILE_HEADER_SIZE && (from.file < to.file || from.position == QC_FILE_HEADER_SIZE))
-		from = (QcScanPlace) {to.file, 0};
-
-	/*
-	 * Zeros look like unused space. In a closed file they may have been records, and before the
-	 * stop they were.
-	 */
-	if (is_damage || is_last || to.file != from.file)
-		status = refill_add_hole(search, from, to, next, is_damage || to.file == from.file, err);
-	else
-		status = QC_OK;
-	search->last = next;
-	search->behind = (QcScanPlace) {to.file, to.position + scan->size};
-	return status == QC_OK && is_last ? QC_END : status;
-}
-
-QcStatus
-qc_refill_find(QcRefill *refill, uint64_t log, uint64_t from, QcScanPlace stop, uint64_t through, QcError *err)
-{
-	HoleSearch	search = {.refill = refill, .through = through, .behind = {.position = QC_FILE_HEADER_SIZE}};
-	QcStatus	status = refill_first_file(refill->files, log, from, stop.file, &search.behind.file, err);
-
-	if (status == QC_OK)
-		status = qc_scan_begin_live(&search.scan, refill->files, log, search.behind, stop, err);
-	if (status != QC_OK)
-		return status;
-	qc_scan_skip_older(&search.scan, from);
-	if (search.scan.next != 0)
-		search.behind = (QcScanPlace) {qc_scan_file(&search.scan), search.scan.next};
-	while (status == QC_OK)
-		status = refill_find_next(&search, err);
-	qc_scan_end(&search.scan);
-	return status == QC_END ? QC_OK : status;
+	return qc_files_read(files, part->log, part->file, part->position, *bytes, *len, err);
 }
 
 /* ---- collecting ---- */
@@ -183,20 +43,43 @@ refill_lock(const QcRefill *refill, bool take)
 		refill->lock(take);
 }
 
-/* Does the state need one of the record's messages? In doubt it does. */
+/* May a message of the record have a dedup id? */
+static bool
+refill_may_have_dedups(const QcRecord *record)
+{
+	size_t		size = 0;
+	uint8_t    *raw = qc_record_raw_size(record, &size, NULL) == QC_OK ? malloc(size) : NULL;
+	bool		may_have = true;
+	QcReader	frames;
+
+	if (raw != NULL && qc_record_unpack(record, raw, size, NULL) == QC_OK)
+	{
+		qc_reader_init(&frames, raw, size);
+		may_have = qc_recover_frames_have_dedups(frames, record->count);
+	}
+	free(raw);
+	return may_have;
+}
+
+/* Would reclaim have kept the record: for a replay, for a message, or for a dedup id? In doubt it would. */
 static bool
 refill_is_needed(const QcRefill *refill, const QcRecord *record)
 {
-	bool		is_needed = false;
+	QcIdxEntry	entry = {.partition = record->partition, .first = record->first, .end = record->first + record->count,
+		.created_at = record->created_at, .count = record->count};
+	uint8_t		index[QC_IDX_HEADER_SIZE + QC_IDX_ENTRY_SIZE];
+	uint8_t		answer;
 
-	for (uint32_t i = 0; i < record->count && !is_needed; i++)
-	{
-		refill_lock(refill, true);
-		(void) qc_rouse_id(refill->st, record->partition, NULL);
-		is_needed = qc_live_position(refill->st, record->partition, record->first + i);
-		refill_lock(refill, false);
-	}
-	return is_needed;
+	if (record->seq > refill->low_water)
+		return true;
+	if (record->count == 0)
+		return false;
+	qc_idx_encode(index, 0, 0, &entry, 1);
+	refill_lock(refill, true);
+	(void) qc_rouse_id(refill->st, record->partition, NULL);
+	(void) qc_live_judge(refill->st, index + QC_IDX_HEADER_SIZE, 1, refill->now, &answer, 1);
+	refill_lock(refill, false);
+	return answer == QC_LIVE_ASK ? refill_may_have_dedups(record) : answer != QC_LIVE_NOT;
 }
 
 /* Was the entry's epoch in force at its seq? Otherwise the seq has been used again. */
@@ -212,18 +95,44 @@ refill_epoch_counts(const QcRefill *refill, const QcWalEntry *wal)
 }
 
 /*
+ * Is the record work on a local queue that another server has done? A follower writes no such work (F5), and
+ * its positions are used again after the promotion. An earlier epoch may have been followed.
+ */
+static bool
+refill_is_foreign(const QcRefill *refill, const QcWalEntry *wal, const QcPiece *piece)
+{
+	QcState    *st = refill->st;
+	bool		is_foreign;
+
+	refill_lock(refill, true);
+	if (!st->replicating || (!refill->follows && wal->epoch == qc_epoch(st)))
+		is_foreign = false;
+	else if (!wal->replicated || piece->record.count == 0)
+		is_foreign = !wal->replicated;
+	else
+	{
+		const QcQueue *queue = qc_partition_queue(st, piece->record.partition);
+
+		/* The id of a partition that this server never had is free, or was given to another one. */
+		is_foreign = queue == NULL ? piece->record.partition >= st->next_partition_id : !qc_queue_travels(st, queue) || queue->log_id != piece->log;
+	}
+	refill_lock(refill, false);
+	return is_foreign;
+}
+
+/*
  * Add a record behind those with the same or a lower seq, unless the hole has no room for it. Only
  * replicated entries are in the WAL in the order of their seqs.
  */
 static QcStatus
-refill_append(const QcHole *hole, QcFilling *filling, const QcPiece *piece, QcError *err)
+refill_append(QcFilling *filling, const QcPiece *piece, QcError *err)
 {
 	uint32_t	size = piece->record.len + 4;
 	uint32_t	place = filling->len;
 	QcRecord	later;
 	QcStatus	status;
 
-	filling->is_unusable |= (uint64_t) filling->len + size > hole->end - refill_begin(hole);
+	filling->is_unusable |= (uint64_t) filling->len + size > filling->limit;
 	if (filling->is_unusable)
 		return QC_OK;
 	status = qc_array_grow(&filling->bytes, &filling->cap, filling->len + size, 1, err);
@@ -253,7 +162,7 @@ refill_is_neighbour(const QcNeighbour *neighbour, const QcRecord *record)
 
 /* Take those records of an entry that lie between the hole's neighbours, which may belong to the same entry. */
 static QcStatus
-refill_take(const QcRefill *refill, QcHole *hole, const QcParcel *parcel, QcError *err)
+refill_take(const QcRefill *refill, QcHole *hole, const QcWalEntry *wal, const QcParcel *parcel, QcError *err)
 {
 	bool		is_inside = parcel->pieces[0].record.seq > hole->after.seq;
 	QcStatus	status = QC_OK;
@@ -266,10 +175,13 @@ refill_take(const QcRefill *refill, QcHole *hole, const QcParcel *parcel, QcErro
 			continue;
 		if (refill_is_neighbour(&hole->before, &piece->record))
 			break;
-		if (is_inside)
-			status = refill_append(hole, &hole->all, piece, err);
-		if (is_inside && status == QC_OK && piece->record.count > 0 && refill_is_needed(refill, &piece->record))
-			status = refill_append(hole, &hole->needed, piece, err);
+		if (is_inside && !refill_is_foreign(refill, wal, piece))
+		{
+			hole->offered += piece->record.len + 4;
+			status = refill_append(&hole->all, piece, err);
+			if (status == QC_OK && refill_is_needed(refill, &piece->record))
+				status = refill_append(&hole->needed, piece, err);
+		}
 		is_inside |= refill_is_neighbour(&hole->after, &piece->record);
 	}
 	return status;
@@ -281,38 +193,117 @@ qc_refill_offer(QcRefill *refill, const QcWalEntry *wal, QcError *err)
 	QcParcel	parcel = {0};
 	QcStatus	status = QC_OK;
 
-	for (uint32_t i = 0; i < refill->nholes && status == QC_OK && wal->nparts > 0; i++)
+	if (wal->nparts == 0 || !refill_epoch_counts(refill, wal))
+		return QC_OK;
+	for (uint32_t i = 0; i < refill->nholes && status == QC_OK; i++)
 	{
 		QcHole	   *hole = &refill->holes[i];
 
-		if (wal->seq < hole->after.seq || wal->seq > hole->last_seq || !refill_epoch_counts(refill, wal))
+		if (wal->seq < hole->after.seq || wal->seq > hole->last_seq)
 			continue;
 		if (parcel.count == 0 && (status = qc_parcel_open(&parcel, wal, err)) == QC_OK)
 			status = qc_parcel_finish(&parcel, err);
 		if (status == QC_OK)
-			status = refill_take(refill, hole, &parcel, err);
+			status = refill_take(refill, hole, wal, &parcel, err);
 	}
 	free(parcel.pieces);
 	free(parcel.stubs);
 	return status;
 }
 
-/* Do the records fill the hole, or leave room for a pad? */
-static bool
-refill_fits(const QcHole *hole, const QcFilling *filling)
+bool
+qc_refill_reaches_back(const QcRefill *refill, uint64_t log)
 {
-	uint64_t	rest = hole->end - refill_begin(hole) - filling->len;
+	for (uint32_t i = 0; i < refill->nholes; i++)
+	{
+		const QcHole *hole = &refill->holes[i];
+		const QcHolePart *last = &refill->parts[hole->first_part + hole->nparts - 1];
 
-	return !filling->is_unusable && filling->len > 0 && rest <= QC_RECORD_LEN_MAX &&
-		(rest == 0 || rest >= QC_RECORD_HEADER_SIZE || hole->ends_file);
+		if (hole->log == log && hole->before.seq == 0 && !last->ends_file)
+			return hole->offered >= qc_refill_room(last);
+	}
+	return false;
 }
 
-const QcFilling *
-qc_refill_choice(const QcHole *hole)
+/* ---- spreading ---- */
+
+/* Do `len` bytes of records fit into this room of the part? Unless it ends its file, they must fill it or leave room for a pad. */
+static bool
+refill_fits(const QcHolePart *part, uint64_t room, uint32_t len)
 {
-	if (refill_fits(hole, &hole->all))
-		return &hole->all;
-	return refill_fits(hole, &hole->needed) ? &hole->needed : NULL;
+	uint64_t	rest = room - len;
+
+	return len <= room && (part->ends_file || rest == 0 || (rest >= QC_RECORD_HEADER_SIZE && rest <= QC_RECORD_LEN_MAX));
+}
+
+/*
+ * The room of a hole's part if the hole is lengthened. The growing part takes all that is left. Later
+ * files may have been cut short too, and get an equal share.
+ */
+static uint64_t
+refill_grown_room(const QcHole *hole, const QcHolePart *parts, uint32_t i, uint32_t len)
+{
+	uint64_t	share = i == hole->growing_part ? len : parts[i].is_bad && parts[i].ends_file ? len / hole->nparts : 0;
+
+	return share > qc_refill_room(&parts[i]) ? share : qc_refill_room(&parts[i]);
+}
+
+/*
+ * Give each part the last records that fit, beginning with the last part. The WAL has the newer records
+ * of a hole, so these return to their old places. Returns false if some are left.
+ */
+static bool
+refill_share_out(const QcHole *hole, QcHolePart *parts, const QcFilling *filling, bool may_grow)
+{
+	QcFilling	left = *filling;
+
+	if (filling->is_unusable || filling->len == 0)
+		return false;
+	may_grow &= !QC_MUTATED(QC_MUTANT_REFILL_NO_GROWTH);
+	for (uint32_t i = hole->nparts; i-- > 0;)
+	{
+		uint64_t	room = may_grow ? refill_grown_room(hole, parts, i, filling->len) : qc_refill_room(&parts[i]);
+		uint32_t	at = 0;
+		QcRecord	record;
+
+		while (!refill_fits(&parts[i], room, left.len - at) && qc_filling_next(&left, &at, &record))
+			continue;
+		parts[i].filling = at == left.len ? (QcFilling) {0} : (QcFilling) {.bytes = left.bytes + at, .len = left.len - at};
+		left.len = at;
+	}
+	return left.len == 0;
+}
+
+/*
+ * Give the hole's parts all of its records, or else the needed ones. Returns false if there are none, or
+ * if they do not fit. Reclaim removes no record that is needed, so the lack of one shows damage too.
+ */
+static bool
+refill_choose(const QcHole *hole, QcHolePart *parts)
+{
+	if (!hole->is_damage && hole->needed.len == 0)
+		return false;
+	return refill_share_out(hole, parts, &hole->all, !hole->lacks_file) || refill_share_out(hole, parts, &hole->needed, true);
+}
+
+void
+qc_refill_spread(QcRefill *refill)
+{
+	for (uint32_t i = 0; i < refill->nholes; i++)
+	{
+		const QcHole *hole = &refill->holes[i];
+		QcHolePart *parts = refill->parts + hole->first_part;
+
+		if (!refill_choose(hole, parts))
+			continue;
+		for (QcHolePart *part = parts; part < parts + hole->nparts; part++)
+		{
+			/* A closed file loses its bad bytes even if its records have gone to other files. */
+			part->is_due = part->filling.len > 0 || (part->is_bad && part->ends_file);
+			if (part->is_due && part->end < qc_refill_begin(part) + part->filling.len)
+				part->end = qc_refill_begin(part) + part->filling.len;
+		}
+	}
 }
 
 bool
@@ -326,66 +317,86 @@ qc_filling_next(const QcFilling *filling, uint32_t *at, QcRecord *record)
 
 /* ---- writing ---- */
 
-/* Compose the new bytes of a hole: the file's header if it lacks one, the salted records, and a pad or zeros. */
+/* Compose the new bytes of a part: the file's header if it lacks one, the salted records, and a pad or zeros. */
 static void
-refill_compose(const QcHole *hole, const QcFilling *filling, uint64_t salt, uint8_t *bytes)
+refill_compose(const QcHolePart *part, uint64_t salt, uint8_t *bytes)
 {
-	uint8_t    *records = bytes + (refill_begin(hole) - hole->position);
-	uint64_t	rest = hole->end - refill_begin(hole) - filling->len;
+	const QcFilling *filling = &part->filling;
+	uint8_t    *records = bytes + (qc_refill_begin(part) - part->position);
+	uint64_t	rest = qc_refill_room(part) - filling->len;
 	QcRecord	record = {0};
+	bool		has_record = qc_filling_next(filling, &(uint32_t) {0}, &record);
 
-	memcpy(records, filling->bytes, filling->len);
+	/* A file that gets no record looks like one that the log has passed over. */
+	if (part->position == 0)
+		qc_file_header_encode(bytes, &(QcFileHeader) {part->file, has_record ? record.seq : QC_FIRST_SEQ_AHEAD, salt});
+	if (has_record)
+		memcpy(records, filling->bytes, filling->len);
 	for (uint32_t at = 0, from = 0; qc_filling_next(filling, &at, &record); from = at)
-	{
-		if (from == 0 && hole->position == 0)
-			qc_file_header_encode(bytes, &(QcFileHeader) {hole->file, record.seq, salt});
 		qc_record_salt(records + from, salt);
-	}
 	memset(records + filling->len, 0, (size_t) rest);
-	if (rest == 0 || hole->ends_file)
+	if (rest == 0 || part->ends_file)
 		return;
 	qc_record_put_pad(records + filling->len, rest, record.seq, record.created_at);
 	qc_record_salt(records + filling->len, salt);
 }
 
-/* Keep the old bytes of the hole, which `bytes` holds, and replace them. */
+/* Replace the bytes of a part, and remove the indexes of its file. */
 static QcStatus
-refill_replace(QcFiles *files, const QcHole *hole, uint8_t *bytes, QcError *err)
+refill_replace(QcFiles *files, const QcHolePart *part, const QcFinding *place, QcError *err)
 {
-	size_t		len = (size_t) (hole->end - hole->position);
-	QcFinding	place = {.log = hole->log, .file = hole->file, .position = hole->position};
+	size_t		len = (size_t) (part->end - part->position);
+	uint8_t    *bytes;
 	uint64_t	salt;
-	QcStatus	status = qc_files_salt(files, hole->log, hole->file, &salt, err);
+	QcStatus	status = qc_files_salt(files, part->log, part->file, &salt, err);
 
-	if (status == QC_OK)
-		status = qc_verify_keep(files, &place, bytes, len, err);
-	if (status != QC_OK)
+	/* The file ends within its header. */
+	if (status == QC_SHORT)
+		salt = qc_file_salt(files->directory_id, part->log, part->file);
+	else if (status != QC_OK)
 		return status;
-	refill_compose(hole, qc_refill_choice(hole), salt, bytes);
-	status = qc_verify_overwrite(files, &place, bytes, len, err);
-	return status == QC_OK ? qc_recover_remove_indexes(files, hole->log, hole->file, err) : status;
+	bytes = malloc(len);
+	if (bytes == NULL)
+		return qc_error_no_memory(err);
+	refill_compose(part, salt, bytes);
+	status = qc_verify_overwrite(files, place, bytes, len, err);
+	free(bytes);
+	return status == QC_OK ? qc_recover_remove_indexes(files, part->log, part->file, err) : status;
+}
+
+/* Keep the old bytes of a part, unless they have changed since it was found. */
+static QcStatus
+refill_keep(QcFiles *files, const QcHolePart *part, const QcFinding *place, QcError *err)
+{
+	uint8_t    *bytes;
+	size_t		len;
+	QcStatus	status = qc_refill_read(files, part, &bytes, &len, err);
+
+	if (status == QC_SHORT || (status == QC_OK && qc_digest(bytes, len) != part->digest))
+		status = qc_error_set(err, QC_BUSY, "a damaged log file has changed meanwhile");
+	if (status == QC_OK && len > 0)
+		status = qc_verify_keep(files, place, bytes, len, err);
+	free(bytes);
+	return status;
 }
 
 /* The file is opened for writing first. If reclaim replaces it later, the records go into the old one. */
 QcStatus
-qc_refill_write(QcRefill *refill, const QcHole *hole, QcError *err)
+qc_refill_write(QcRefill *refill, const QcHolePart *part, QcError *err)
 {
-	uint8_t    *bytes = NULL;
+	QcFinding	place = {.log = part->log, .file = part->file, .position = part->position};
 	QcHandle	handle;
-	QcStatus	status;
+	QcStatus	status = QC_OK;
 
-	qc_assert(qc_refill_choice(hole) != NULL);
-	qc_files_forget(refill->files, hole->log, hole->file);
-	status = qc_files_get(refill->files, hole->log, hole->file, true, &handle, err);
-	if (status != QC_OK)
-		return status;
-	status = refill_read(refill, hole, &bytes, err);
-	if (status == QC_OK && qc_digest(bytes, (size_t) (hole->end - hole->position)) == hole->digest)
-		status = refill_replace(refill->files, hole, bytes, err);
-	else if (status == QC_OK || status == QC_SHORT)
-		status = qc_error_set(err, QC_BUSY, "a damaged log file has changed meanwhile");
-	free(bytes);
-	return status;
+	qc_assert(part->is_due);
+	qc_files_forget(refill->files, part->log, part->file);
+	if (part->is_missing)
+		status = qc_log_extend_io(refill->files, &(QcExtend) {.log = part->log, .file = part->file, .to = part->end, .create = true}, err);
+	if (status == QC_OK)
+		status = qc_files_get(refill->files, part->log, part->file, true, &handle, err);
+	if (status == QC_OK)
+		status = refill_keep(refill->files, part, &place, err);
+	return status == QC_OK ? refill_replace(refill->files, part, &place, err) : status;
 }
 
 void
@@ -397,6 +408,8 @@ qc_refill_end(QcRefill *refill)
 		free(refill->holes[i].needed.bytes);
 	}
 	free(refill->holes);
+	free(refill->parts);
 	refill->holes = NULL;
-	refill->nholes = refill->cap_holes = 0;
+	refill->parts = NULL;
+	refill->nholes = refill->cap_holes = refill->nparts = refill->cap_parts = 0;
 }

@@ -14,6 +14,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/base/mutant.h"
 #include "core/format/options.h"
 
 /* Note if the entry makes a queue local, whose work the WAL does not have. */
@@ -51,20 +52,20 @@ rescue_find_stashed(QcRecovery *rc, uint64_t seq, const QcStashEntry **stashed, 
  * acknowledged.
  */
 static QcStatus
-rescue_note_missing(QcRecovery *rc, uint64_t seq, bool *is_carried, QcError *err)
+rescue_note_missing(QcRecovery *rc, QcRescue *rescue, uint64_t seq, bool *is_carried, QcError *err)
 {
 	const QcStashEntry *stashed;
 	QcStatus	status = rescue_find_stashed(rc, seq, &stashed, err);
 
 	*is_carried = stashed != NULL && stashed->wal.nparts > 0;
 	if (*is_carried && !rc->rehearsing && qc_parcel_open(&rc->parcel, &stashed->wal, NULL) == QC_OK)
-		rescue_note_local_queue(&rc->rescue, &rc->parcel.entry);
-	if (*is_carried || rc->rescue.is_surveyed)
+		rescue_note_local_queue(rescue, &rc->parcel.entry);
+	if (*is_carried || rescue->is_surveyed)
 		return status;
 	if (stashed == NULL && rc->r->st->replicating && rc->cover.chain != 0 && seq > rc->cover.needed)
-		rc->rescue.untravelled++;
+		rescue->untravelled++;
 	else
-		rc->rescue.lost++;
+		rescue->lost++;
 	return status;
 }
 
@@ -76,7 +77,7 @@ rescue_skip_missing(QcRecovery *rc, uint64_t end, QcError *err)
 	QcStatus	status = QC_OK;
 
 	while (rc->rescue.expected < end && status == QC_OK)
-		status = rescue_note_missing(rc, rc->rescue.expected++, &is_carried, err);
+		status = rescue_note_missing(rc, &rc->rescue, rc->rescue.expected++, &is_carried, err);
 	return status;
 }
 
@@ -133,12 +134,12 @@ rescue_take(QcRecovery *rc, QcBundleState state, const QcWhole *whole, QcError *
 		rc->rescue.expected = whole->last + 1;
 		rescue_note_local_queue(&rc->rescue, &whole->entry);
 		status = rescue_find_stashed(rc, seq, &stashed, err);
-		if (status != QC_OK || (stashed != NULL && stashed->wal.nparts > 0))
+		if (status != QC_OK || (stashed != NULL && stashed->wal.nparts > 0) || QC_MUTATED(QC_MUTANT_RESCUE_KEEPS_NOTHING))
 			return status != QC_OK ? status : QC_NOTFOUND;
 		return rescue_encode(rc, whole, err);
 	}
 	rc->rescue.expected = seq + 1;
-	status = rescue_note_missing(rc, seq, &is_carried, err);
+	status = rescue_note_missing(rc, &rc->rescue, seq, &is_carried, err);
 	if (status != QC_OK || is_carried)
 		return status != QC_OK ? status : QC_NOTFOUND;
 	if (state != QC_BUNDLE_WHOLE && rescue_can_trim(whole))
@@ -230,6 +231,48 @@ qc_rescue_each(QcRecovery *rc, QcStatus (*visit) (QcRecovery *rc, void *context,
 	return status == QC_END ? QC_OK : status;
 }
 
+/* Beside a local queue, an entry that the WAL was not meant to have may have been its work. */
+static void
+rescue_end_survey(QcRescue *rescue)
+{
+	if (rescue->has_local_queue)
+		rescue->lost += rescue->untravelled;
+	rescue->is_surveyed = true;
+}
+
+QcStatus
+qc_rescue_survey_range(QcRecovery *rc, uint64_t first, uint64_t last, QcRescue *survey, QcError *err)
+{
+	bool		is_carried;
+	QcStatus	status = qc_lineage_learn(rc, err);
+
+	*survey = (QcRescue) {.has_local_queue = rc->rescue.has_local_queue || qc_salvage_has_local_queue(rc->r->st)};
+	for (uint64_t seq = first; seq <= last && status == QC_OK; seq++)
+	{
+		status = rescue_note_missing(rc, survey, seq, &is_carried, err);
+		if (status == QC_OK)
+			status = qc_recover_tick(rc, rc->phase, 0, 0, err);
+	}
+	rescue_end_survey(survey);
+	return status;
+}
+
+QcStatus
+qc_rescue_survey_lost_end(QcRecovery *rc, QcError *err)
+{
+	uint64_t	first = rc->rescue.last >= rc->r->end ? rc->rescue.last + 1 : rc->r->end;
+	QcStatus	status = qc_lineage_learn(rc, err);
+	uint64_t	witnessed = qc_gap_witnessed(rc);
+	QcRescue	survey;
+
+	/* The logs of a backup or a follower may end early without any damage. */
+	if (status != QC_OK || rc->r->from_backup || rc->following || witnessed < first || witnessed > rc->cover.highest)
+		return status;
+	status = qc_rescue_survey_range(rc, first, witnessed, &survey, err);
+	rc->cover.completes_logs = survey.lost == 0 || QC_MUTATED(QC_MUTANT_LOST_END_TRUSTED);
+	return status;
+}
+
 QcStatus
 qc_rescue_survey(QcRecovery *rc, QcError *err)
 {
@@ -239,9 +282,7 @@ qc_rescue_survey(QcRecovery *rc, QcError *err)
 	rescue->has_local_queue = qc_salvage_has_local_queue(rc->r->st);
 	if (status == QC_OK)
 		status = qc_rescue_each(rc, NULL, NULL, err);
-	if (rescue->has_local_queue)
-		rescue->lost += rescue->untravelled;
-	rescue->is_surveyed = true;
+	rescue_end_survey(rescue);
 	rescue->last = rescue->expected - 1;
 
 	/* The damage may have taken the last confirm, of which the witness knows too. */

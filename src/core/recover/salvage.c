@@ -7,7 +7,8 @@
  * losses.c lists the messages that are lost.
  *
  * If a log of the checkpoint is gone or too short, it can continue in a new file. Its queues are
- * then out of service until qlog_repair has found out which messages are missing.
+ * then out of service until qlog_repair has found out which messages are missing. The step "refill"
+ * writes back what the WAL has. If that is all that a short log lacks, nothing is given up.
  *
  * Nothing is given up unless the previous, refused start has named it: the caller passes that
  * report back in QcRecover.give_up_seq and give_up_logs.
@@ -15,6 +16,7 @@
 #include "core/recover/recover_int.h"
 
 #include "core/apply/repair.h"
+#include "core/read/verify.h"
 #include "core/state/travel.h"
 
 /* ---- entries ---- */
@@ -77,10 +79,14 @@ qc_salvage_has_local_queue(const QcState *st)
 void
 qc_salvage_log(QcRecovery *rc, QcLogTail *tail, const QcError *why)
 {
-	qc_assert(tail->known && !tail->lost);
+	const QcLog *log = qc_recover_log(rc, tail);
+
+	qc_assert(tail->known && !tail->lost && log != NULL);
 	if (rc->nlost++ == 0)
 		rc->lost_error = *why;
+	rc->has_missing_log |= why->code != QC_DAMAGED;
 	tail->lost = true;
+	tail->lost_at = (QcScanPlace) {log->file, log->tail};
 	tail->clean = true;
 	tail->start_file = 0;
 }
@@ -115,6 +121,18 @@ salvage_damage_queues(QcRecovery *rc, const QcLog *log)
 	}
 }
 
+/* Lengthen a short file with zeros, so that a later start from the same checkpoint goes on in the new file. */
+static QcStatus
+salvage_lengthen_file(QcFiles *files, uint64_t log, QcScanPlace end, QcError *err)
+{
+	uint64_t	size = 0;
+	QcStatus	status = qc_files_size(files, log, end.file, true, &size, err);
+
+	if (status != QC_OK || size >= end.position)
+		return status == QC_MISSING ? QC_OK : status;
+	return qc_verify_overwrite(files, &(QcFinding) {.log = log, .file = end.file, .position = end.position - 1}, (const uint8_t *) "", 1, err);
+}
+
 QcStatus
 qc_salvage_renew_log(QcRecovery *rc, QcLogTail *tail, QcLog *log, QcError *err)
 {
@@ -127,10 +145,13 @@ qc_salvage_renew_log(QcRecovery *rc, QcLogTail *tail, QcLog *log, QcError *err)
 		status = qc_recover_cut_behind(rc, log->id, log->file, err);
 	if (status == QC_OK)
 		status = qc_log_extend_io(rc->r->files, &extend, err);
+	if (status == QC_OK)
+		status = salvage_lengthen_file(rc->r->files, log->id, tail->lost_at, err);
 	if (status != QC_OK)
 		return status;
 	rc->r->changed = true;
-	salvage_damage_queues(rc, log);
+	if (rc->nlost > 0)
+		salvage_damage_queues(rc, log);
 	log->file = log->last_file = log->index_file = extend.file;
 	log->tail = log->index_position = QC_FILE_HEADER_SIZE;
 	log->allocated = log->last_allocated = extend.to;

@@ -12,6 +12,7 @@
 
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
+#include "pg/base/times.h"
 #include "pg/files/invalidation.h"
 #include "pg/files/open_files.h"
 #include "pg/log/flush.h"
@@ -48,13 +49,14 @@ from_wal_find_holes(QcRefill *refill, uint64 log_id, uint64 from)
 	if (log != NULL)
 		stop = (QcScanPlace) {log->file, log->tail};
 	through = qlog_state->seq;
+	refill->low_water = qc_low_water(qlog_state);
 	qlog_unlock_state();
 	if (stop.file == 0)
 		return;
 	qlog_write(through);
 	qc_error_clear(&err);
 
-	/* A missing file has no hole to fill, and its messages are given up. */
+	/* A log without a directory cannot be refilled, and its messages are given up. */
 	if (qc_refill_find(refill, log_id, from, stop, through, &err) != QC_OK && err.code != QC_MISSING && err.code != QC_VERSION)
 		qlog_report(ERROR, &err, "could not verify a log file");
 }
@@ -128,7 +130,7 @@ qlog_from_wal_find(const QlogVerify *verify)
 	MemoryContextCallback *on_reset = palloc(sizeof(MemoryContextCallback));
 	XLogReaderState *reader = from_wal_begin();
 
-	*refill = (QcRefill) {.files = qlog_files(), .st = qlog_state, .lock = from_wal_lock};
+	*refill = (QcRefill) {.files = qlog_files(), .st = qlog_state, .lock = from_wal_lock, .now = qlog_now()};
 	*on_reset = (MemoryContextCallback) {.func = from_wal_free, .arg = refill};
 	MemoryContextRegisterResetCallback(CurrentMemoryContext, on_reset);
 
@@ -142,18 +144,36 @@ qlog_from_wal_find(const QlogVerify *verify)
 		XLogReaderFree(reader);
 	}
 	PG_END_TRY();
+	qc_refill_spread(refill);
 	return refill;
 }
 
+/* Have readers and reclaim look at a file that may be back, or longer than before. */
+static void
+from_wal_note_file(uint64 log_id, uint64 file)
+{
+	QcLog	   *log;
+
+	qlog_lock_state();
+	log = qc_log_by_id(qlog_state, log_id);
+	if (log != NULL)
+	{
+		log->first_file = Min(log->first_file, file);
+		log->removals++;
+	}
+	qlog_unlock_state();
+	qlog_inval_note(log_id, file);
+}
+
 void
-qlog_from_wal_write(QcRefill *refill, const QcHole *hole)
+qlog_from_wal_write(QcRefill *refill, const QcHolePart *part)
 {
 	QcError		err;
 	QcStatus	status;
 
 	qc_error_clear(&err);
-	status = qc_refill_write(refill, hole, &err);
-	qlog_inval_note(hole->log, hole->file);
+	status = qc_refill_write(refill, part, &err);
+	from_wal_note_file(part->log, part->file);
 	if (status != QC_OK)
 		qlog_report(ERROR, &err, "could not restore damaged messages from the WAL");
 }

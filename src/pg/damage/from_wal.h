@@ -17,7 +17,7 @@
  */
 extern QcRefill *qlog_from_wal_find(const QlogVerify *verify);
 
-/* Write the records into one of these holes, and have all processes forget the file. */
-extern void qlog_from_wal_write(QcRefill *refill, const QcHole *hole);
+/* Write the records into one part of these holes, and have all processes forget the file. */
+extern void qlog_from_wal_write(QcRefill *refill, const QcHolePart *part);
 
 #endif							/* QLOG_DAMAGE_FROM_WAL_H */

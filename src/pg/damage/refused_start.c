@@ -75,7 +75,7 @@ refused_start_log_files(const QcRecover *recover)
 				(errcode(ERRCODE_DATA_CORRUPTED),
 				 errmsg_plural("qlog: %u damaged place was mended from the WAL", "qlog: %u damaged places were mended from the WAL",
 							   recover->refilled, recover->refilled),
-				 errdetail("The first is in file \"%s\" at byte " UINT64_FORMAT ". The old bytes are kept beside it, in a file named *.bad.*.",
+				 errdetail("The first is in file \"%s\" at byte " UINT64_FORMAT ". Any old bytes are kept beside it, in a file named *.bad.*.",
 						   refilled->file, refilled->position),
 				 errhint("Check the disk. qlog_verify() shows whether messages are missing that the WAL did not have.")));
 	if (recover->given_logs > 0)

@@ -214,7 +214,7 @@ repair_assume_refilled(QlogVerify *verify, const QcFilling *filling)
 
 /* Drop the finding of a hole that is refilled, and emit a row for the hole instead. */
 static void
-repair_put_hole(Repair *repair, const QcHole *hole)
+repair_put_hole(Repair *repair, const QcHolePart *hole)
 {
 	QlogVerify *verify = &repair->verify;
 	QcFinding	place = {.log = hole->log, .file = hole->file, .position = hole->position, .bytes = hole->end - hole->position,
@@ -242,17 +242,17 @@ repair_from_wal(Repair *repair)
 	QcRefill   *refill = qlog_from_wal_find(verify);
 	bool		has_any = false;
 
-	for (uint32 i = 0; i < refill->nholes; i++)
+	for (uint32 i = 0; i < refill->nparts; i++)
 	{
-		const QcHole *hole = &refill->holes[i];
+		const QcHolePart *part = &refill->parts[i];
 
-		if (qc_refill_choice(hole) == NULL)
+		if (!part->is_due)
 			continue;
 		has_any = true;
 		if (!repair->dry_run)
-			qlog_from_wal_write(refill, hole);
-		repair_assume_refilled(verify, qc_refill_choice(hole));
-		repair_put_hole(repair, hole);
+			qlog_from_wal_write(refill, part);
+		repair_assume_refilled(verify, &part->filling);
+		repair_put_hole(repair, part);
 	}
 	if (!has_any)
 		return false;
