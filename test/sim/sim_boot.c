@@ -328,6 +328,8 @@ run_recovery(SimServer *server)
 		};
 		status = qc_recover(&server->recover, &p->err);
 		w->given_seq = server->recover.given_seq;
+		if (status == QC_OK && server->recover.refilled > 0 && !w->allow_damage)
+			(void) sim_world_fail(w, "a start takes the work of reclaim for damage, in %s", server->recover.first_refilled.file);
 	}
 	return status;
 }

@@ -18,7 +18,8 @@
  *	 sim_cluster_lock.c		locks on messages, and the checks of pops that meet them
  *	 sim_cluster_reason.c	nacks, and the check of their reasons
  *	 sim_cluster_check.c	the oracle
- *	 sim_cluster_run.c		the events of the scenarios "cluster-*"
+ *	 sim_cluster_run.c		the events of the scenarios "cluster-sync" and "cluster-async"
+ *	 sim_cluster_damage.c	damaged logs, which the WAL mends
  *
  * Reclaim and snapshots do not run here. sim_line.h covers servers that do not replicate.
  */
@@ -313,5 +314,8 @@ extern void check_follower(Node *node);
 extern Cluster *sim_cluster_new(SimWorld *w, bool sync);
 extern void sim_cluster_free(Cluster *cluster);
 extern bool sim_cluster(SimWorld *w, bool sync);
+
+/* sim_cluster_damage.c */
+extern bool sim_cluster_damage(SimWorld *w);
 
 #endif							/* SIM_CLUSTER_H */

@@ -231,10 +231,12 @@ lock_check(Node *node)
 	{
 		for (const ClusterLock *lock = locker->locks; lock < locker->locks + locker->nlocks; lock++, nlocks++)
 		{
+			QcPartition *partition = qc_partition_by_id(st, CLUSTER_PARTITION(lock->queue));
 			QcHolders	found;
 
-			qc_finish_holders(st, qc_partition_by_id(st, CLUSTER_PARTITION(lock->queue)), lock->position, &found);
-			lock_expect(node, found.unfinished, "a locked message is gone at", lock->queue, lock->position);
+			/* A message that was withdrawn goes with its lease, even if it is locked (C17). */
+			qc_finish_holders(st, partition, lock->position, &found);
+			lock_expect(node, found.unfinished || qc_range_undone(st, partition, lock->position), "a locked message is gone at", lock->queue, lock->position);
 		}
 	}
 	lock_expect(node, (nlocks == 0 && node->m.cordoned == 0) == (st->claims == 0), "the claims disagree with the number of locks,", 0, nlocks);

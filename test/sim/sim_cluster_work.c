@@ -218,7 +218,7 @@ work_stage_replace(Node *node, ClusterTxn *txn, const QcQueue *queue, const QcDe
 	QcHolders	found;
 	bool		leased;
 
-	if (twin->verdict != QC_DEDUP_TAKEN || txn->acks != 0 || !qc_queue_travels(st, queue) || locker == NULL)
+	if (twin->verdict != QC_DEDUP_TAKEN || txn->acks != 0 || !qc_queue_travels(st, queue) || locker == NULL || node->cluster->w->config.no_deletes)
 		return false;
 	qc_finish_holders(st, qc_partition_by_id(st, item.partition), item.first, &found);
 	if (!found.unfinished || !lock_take(node, locker, queue->id, item.first))
@@ -845,7 +845,7 @@ work_set_up(Node *node)
 
 	work_create(node, QC_REPLICATION_AUTO, true);
 	work_create(node, QC_REPLICATION_WAL, true);
-	work_create(node, QC_REPLICATION_NONE, true);
+	work_create(node, node->cluster->w->config.all_travel ? QC_REPLICATION_AUTO : QC_REPLICATION_NONE, true);
 	if (sim_chance(node->cluster->w, 50))
 		work_quiesce(node);
 	(void) work_log_effect(node, QC_EFFECT_REPLICATION, &begins);
@@ -864,7 +864,7 @@ work_step(Node *node)
 		work_define(node);
 	else if (sim_chance(w, w->config.redrive / 4))
 		work_redrive(node);
-	else if (lot < 6)
+	else if (lot < 6 && !w->config.no_deletes)
 		work_delete(node);
 	else if (lot < 42)
 		work_transaction(node);

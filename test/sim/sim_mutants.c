@@ -94,6 +94,11 @@ static const Mutant mutants[] = {
 	{"a checkpoint forgets that a failed message was postponed", QC_MUTANT_POSTPONED_UNSTORED, {"cluster-sync"}},
 	{"two transactions pin one message", QC_MUTANT_PIN_SHARED, {"life-pins"}},
 	{"a message dies before the commit of its push is flushed", QC_MUTANT_COPY_UNDECIDED, {"cluster-async"}},
+	{"a start leaves the holes below the mark", QC_MUTANT_NO_REFILL, {"cluster-mend"}},
+	{"a closed file that was cut short is not lengthened", QC_MUTANT_REFILL_NO_GROWTH, {"cluster-mend"}},
+	{"a rescue forgets the entries that only the logs have", QC_MUTANT_RESCUE_KEEPS_NOTHING, {"damage-sector-carried", "damage-sector"}},
+	{"the logs may end before the witness, whatever the WAL lacks", QC_MUTANT_LOST_END_TRUSTED, {"cluster-mend-local"}},
+	{"a short log needs no grant, whatever the WAL lacks", QC_MUTANT_SHORT_LOG_TRUSTED, {"cluster-mend"}},
 };
 
 /* Run a seed with this fault. */

@@ -142,6 +142,14 @@ unchecked_carried(SimConfig *c)
 	c->pg_checkpoint = 100000;
 }
 
+/* The WAL has all work, for no queue is local or becomes so. The oracle reads deleted messages too, which a mend may leave out. */
+static void
+all_travel(SimConfig *c)
+{
+	c->all_travel = c->no_deletes = true;
+	c->catalog = 0;
+}
+
 /* What stands where, and what was cancelled, cannot be told when a part of the logs is lost. */
 static void
 no_groups(SimConfig *c)
@@ -380,6 +388,13 @@ run_cluster(SimWorld *world, const SimScenario *scenario)
 }
 
 static bool
+run_cluster_damage(SimWorld *world, const SimScenario *scenario)
+{
+	(void) scenario;
+	return sim_cluster_damage(world);
+}
+
+static bool
 run_lineage(SimWorld *world, const SimScenario *scenario)
 {
 	(void) scenario;
@@ -457,6 +472,8 @@ const SimScenario sim_scenarios[] = {
 	{"lineage", "several servers and timelines: failovers, returns, restores", 20, NULL, run_lineage, 0},
 	{"cluster-sync", "replicating servers with a synchronous standby", 30, NULL, run_cluster, 1},
 	{"cluster-async", "replicating servers with asynchronous standbys", 30, NULL, run_cluster, 0},
+	{"cluster-mend", "a replicating server whose logs are damaged or cut short", 20, all_travel, run_cluster_damage, 0},
+	{"cluster-mend-local", "... beside a queue that does not travel", 10, NULL, run_cluster_damage, 0},
 	{NULL, NULL, 0, NULL, NULL, 0}
 };
 
