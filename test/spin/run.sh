@@ -309,5 +309,13 @@ small rescue 1 "variant 1 is caught: the logs are cut before the rescued entries
 small rescue 2 "variant 2 is caught: the rescued entries go before the logs are synced"
 small rescue 3 "variant 3 is caught: a hole among the restored entries counts as damage"
 
+small refill 0 "correct model"
+small refill 1 "variant 1 is caught: the witness is compared with the logs alone"
+small refill 2 "variant 2 is caught: the stash completes the logs although a queue is local"
+small refill 3 "variant 3 is caught: a short log is given up although the stash has its records"
+small refill 4 "variant 4 is caught: a short log needs no grant, whatever the stash lacks"
+small refill 5 "variant 5 is caught: the stash goes before the refilled records are synced"
+small refill 6 "variant 6 is caught: a short log needs no grant beside a local queue"
+
 echo "1..$count"
 [ $failed -eq 0 ]
