@@ -50,7 +50,8 @@ my $turn = 0;
 fill_work($primary, QlogRelease::version($last_release));
 $primary->sql(q{create extension pgmq; select pgmq.create('reads'); select queue_set('reads', 'retry_limit', '2');
 	select queue_create('fair', '{"fair_partitions": true, "partition_concurrency": 20, "lease": "1 h", "retry_delay": "0"}');
-	select queue_create('ids', '{"dedup_window": "1 d"}')});
+	select queue_create('ids', '{"dedup_window": "1 d"}');
+	select queue_create('shared'), queue_subscribe('shared', 'billing')});
 my $contents = work_contents($primary);
 
 sub refuse_jobs
@@ -72,12 +73,16 @@ sub make_choices
 	  foreach qw(55P03 53100 40001 22012);
 	$primary->sql(q{select count(*) from pgmq.read('reads', 0, 5); select pg_sleep(0.05)}) foreach 1 .. 5;
 	refuse_jobs();
+
+	# The last release knows no delete that keeps the dedup ids of finished messages, and reads it as any other.
+	$primary->safe_psql('postgres', qq{select queue_push('shared', '1', dedup_id => '$turn.' || n) from generate_series(1, 10) n;
+		select queue_pop('shared', 5, 'billing', auto_ack => true); delete from qlog_messages where queue = 'shared'});
 	is($primary->sql(q{select depth from qlog_stat_queues where queue = 'ids'}), 2000 * $turn, 'the earlier dedup ids are known');
 	return;
 }
 
 # The digests of the queues that no timer changes.
-sub resting_digests { return $primary->sql(q{select digest from unnest('{journal, ids}'::text[]) q, qlog_state_digest(q)}); }
+sub resting_digests { return $primary->sql(q{select digest from unnest('{journal, ids, shared}'::text[]) q, qlog_state_digest(q)}); }
 
 $_->stop foreach $primary, $standby;
 start_with($primary, 'new');

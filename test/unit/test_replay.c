@@ -621,6 +621,7 @@ finish_something(void)
 	if (found.n == 0)
 		return;
 	holder = &found.holders[below(found.n)];
+	finish.copied = item.first % 3 == 0 ? QC_FINISH_KEEPS_IDS : 0;
 	if (partition->side == QC_SIDE_NONE && !qc_group_lacks(run.st, partition, holder->group) && below(3) > 0)
 	{
 		uint64_t	fetch = qc_cursor_of(run.st, partition, holder->group)->fetch;

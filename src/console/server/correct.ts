@@ -16,8 +16,18 @@ export const payloadOf = ({ format, text }: Payload): Sql => (format === 'hex' ?
 export const failedCopies = ({ queue, id }: Correction): Sql => sql`queue = ${queue} AND state IN ('retrying', 'dead')\n  AND message_id = ${id}`;
 
 /**
+ * A duplicate must be an error, because dropping it would lose the message. But a group that has finished the job keeps its dedup id taken,
+ * and the user has agreed that this group gets it again. So the push then replaces, unless that would delete an unfinished message.
+ */
+function onDuplicate(qlog: Sql, { queue, id, also }: Correction): Sql {
+  if (also.length === 0) return sql`'error'`;
+  return sql`CASE WHEN dedup_id IS NULL OR EXISTS (SELECT FROM ${qlog}.qlog_messages
+    WHERE queue = ${queue} AND dedup_id = (SELECT min(dedup_id) FROM failed) AND partition IS NOT DISTINCT FROM copy.partition
+      AND NOT (message_id = ${id} AND state IN ('retrying', 'dead'))) THEN 'error' ELSE 'replace' END`;
+}
+
+/**
  * One push replaces the copies of all groups. The window has them all deleted first, which frees their dedup id.
- * A duplicate must be an error, because dropping it would lose the message.
  * A copy that has died has no ttl, and must not get that of another group's copy.
  */
 export function correction({ qlog }: Transaction, action: Correction): Sql {
@@ -25,7 +35,7 @@ export function correction({ qlog }: Transaction, action: Correction): Sql {
 WHERE ${failedCopies(action)}
 RETURNING queue, consumer_group, partition, headers, dedup_id, expires_at)
 SELECT ${qlog}.queue_push(queue, ${payloadOf(action.payload)},
-  partition => partition, dedup_id => dedup_id, on_duplicate => 'error',
+  partition => partition, dedup_id => dedup_id, on_duplicate => ${onDuplicate(qlog, action)},
   headers => ${HEADERS_ANEW},
   delay => interval '0', ttl => extract(epoch FROM expiry - now()) * interval '1 s') AS pushed, groups
 FROM (SELECT *, array_agg(consumer_group) OVER () AS groups,

@@ -42,7 +42,7 @@ typedef struct QcUnsettledItem
 	union
 	{
 		uint64_t	lease;		/* id */
-		uint64_t	replaced;	/* FINISH: 0, or QC_ITEM_REPLACED */
+		uint64_t	replaced;	/* FINISH: 0, or a QC_ITEM_* value */
 	};
 	uint64_t	partition;		/* id; for queue items the queue's id */
 	uint64_t	first;
@@ -63,6 +63,9 @@ typedef struct QcUnsettledItem
 
 /* Pushes replace the messages of the item. No lease has this id. */
 #define QC_ITEM_REPLACED UINT64_MAX
+
+/* The messages are deleted, but keep their dedup ids. No lease has this id either. */
+#define QC_ITEM_KEEPS_IDS (UINT64_MAX - 1)
 
 _Static_assert(sizeof(QcUnsettledItem) <= QC_BYTES_PENDING, "an item may be of the class PENDING");
 

@@ -100,6 +100,7 @@ qlog_copy_describe(QlogCopy *copy, const QcMessage *message)
 
 	copy->seq = qlog_fetch_seq();
 	copy->expired = qlog_ttl_is_over(message);
+	copy->imported = (message->flags & QC_FRAME_IMPORTED) != 0;
 	copy->dedup = message->dedup_len > 0;
 	if (copy->dedup)
 		qc_frame_hash(message, copy->hash);

@@ -75,6 +75,7 @@ typedef struct QlogCopy
 	uint64		only;			/* the one group that gets it, QLOG_ALL_GROUPS, or
 								 * QLOG_NO_SUCH_GROUP */
 	bool		expired;		/* its time to live is over */
+	bool		imported;		/* it may have come with the progress of its groups, by a restore */
 	bool		dedup;			/* it has a dedup id, with this hash: */
 	uint8		hash[QC_HASH_SIZE];
 

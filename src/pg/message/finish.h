@@ -57,4 +57,7 @@ extern bool qlog_finish_unheld(const QlogQueue *queue, QlogName queue_name, cons
 extern void qlog_finish_own(const QlogQueue *queue, QlogName queue_name, const uint8 *ids, uint32 n, int64 due,
 							bool *found);
 
+/* Return the value of QcFinish.copied for a message that is removed for all groups, perhaps because a push replaces it. */
+extern uint8 qlog_finish_kind_of_removal(const QlogFinish *request, bool is_replaced);
+
 #endif							/* QLOG_MESSAGE_FINISH_H */

@@ -58,6 +58,12 @@ withdraw_may_have_died(const QlogCopy *copy)
 	return may || (twin.verdict != QC_DEDUP_VOID && (twin.cell.partition != copy->loc.partition || twin.cell.position != copy->loc.position));
 }
 
+static bool
+withdraw_is_in_window(const QlogQueue *queue, const QlogCopy *copy)
+{
+	return qc_id_time(copy->id) >= qlog_now() - qc_options_dedup_window(&queue->options);
+}
+
 /* Will any group still wait for one of these copies once the transaction has committed? Dead letters do not count. */
 static bool
 withdraw_leaves_copy(const List *copies)
@@ -79,6 +85,114 @@ withdraw_leaves_copy(const List *copies)
 	return false;
 }
 
+/* A group that may have finished a message. */
+typedef struct Consumer
+{
+	uint64		group;
+	uint64		dead_side;
+} Consumer;
+
+/*
+ * Copy the groups that may have finished this copy's message, and return their number. A group without any ack has instead
+ * begun after the message, unless a restore has reset its count. Returns 0 if the queue has no dedup ids, or only the group
+ * for which the message is deleted. Takes the state lock, shared.
+ */
+static uint32
+withdraw_find_consumers(const QlogCopy *copy, Consumer *consumers)
+{
+	const QcQueue *queue;
+	uint32		n = 0;
+
+	qlog_lock_state_shared();
+	queue = qc_queue_by_id(qlog_state, copy->queue);
+	if (queue != NULL && queue->ngroups > 1 && queue->last_dedup != 0)
+	{
+		for (const QcGroup *group = QC_AT(qlog_state, QcGroup, queue->groups); group != NULL && n < QC_GROUPS_MAX;
+			 group = QC_AT(qlog_state, QcGroup, group->next))
+		{
+			if (group->state == QC_GROUP_LIVE && (group->acked > 0 || copy->imported))
+				consumers[n++] = (Consumer) {group->id, group->dead_partition};
+		}
+	}
+	qlog_unlock_state();
+	return n;
+}
+
+/* Was this copy of an ordinary partition rolled back, moved, deleted or withdrawn? Takes the state lock, shared. */
+static bool
+withdraw_is_undone(const QlogCopy *copy)
+{
+	const QcPartition *partition;
+	bool		is_undone;
+
+	if (copy->arrival != QLOG_ABSENT)
+		return false;
+	qlog_lock_state_shared();
+	partition = qlog_rouse_id(copy->loc.partition);
+	is_undone = partition == NULL || qc_range_undone(qlog_state, partition, copy->loc.position);
+	qlog_unlock_state();
+	return is_undone;
+}
+
+/* Has the group got past this copy, or does the transaction acknowledge it for the group? */
+static bool
+withdraw_is_passed(const QlogCopy *copy, uint64 group)
+{
+	const QlogHolder *holder = qlog_copy_holder(copy, group);
+
+	if (copy->side != QC_SIDE_NONE || copy->arrival == QLOG_UNDECIDED || withdraw_is_undone(copy))
+		return false;
+	return holder == NULL ||
+		(holder->lease != 0 && qlog_stage_is_done(holder->lease, copy->loc.partition, copy->loc.position) &&
+		 qlog_stage_find_reject(holder->lease, copy->loc.partition, copy->loc.position) == NULL);
+}
+
+/*
+ * Has the group finished the message with these copies, oldest first? A group also gets past a copy that dies in it. Its dead
+ * letter then follows, or at least the copy that is redriven to it.
+ */
+static bool
+withdraw_has_finished(const Consumer *consumer, const List *copies)
+{
+	bool		has_finished = false;
+
+	for (int i = 0; i < list_length(copies); i++)
+	{
+		const QlogCopy *copy = list_nth(copies, i);
+
+		if (copy->loc.partition == consumer->dead_side)
+			has_finished = false;
+		else if (copy->only == consumer->group)
+			has_finished = withdraw_is_passed(copy, consumer->group);
+		else if (copy->only == QLOG_ALL_GROUPS && copy->target != 0)
+			has_finished |= withdraw_is_passed(copy, consumer->group);
+	}
+	return has_finished;
+}
+
+/* A message without a dedup id gets the answer of its neighbours, so that their ranges join. */
+bool
+qlog_delete_keeps_id(const QlogQueue *queue, const QlogCopy *deleted)
+{
+	Consumer	consumers[QC_GROUPS_MAX];
+	uint32		n;
+	bool		searches;
+	bool		keeps = false;
+	List	   *copies;
+
+	if (queue->own || qc_options_until_done(&queue->options) || (n = withdraw_find_consumers(deleted, consumers)) == 0)
+		return false;
+	searches = withdraw_is_in_window(queue, deleted) && withdraw_may_have_died(deleted);
+	copies = searches ? qlog_copies(queue->id, queue->log, deleted->id) : list_make1(unconstify(QlogCopy *, deleted));
+	for (uint32 i = 0; i < n && !keeps; i++)
+		keeps = withdraw_has_finished(&consumers[i], copies);
+	if (searches)
+		list_free_deep(copies);
+	else
+		list_free(copies);
+	return keeps;
+}
+
 void
 qlog_withdraw_finished(const QlogQueue *queue, const QlogCopy *deleted)
 {
@@ -89,8 +203,7 @@ qlog_withdraw_finished(const QlogQueue *queue, const QlogCopy *deleted)
 	 * A finished copy holds no dedup id if ids end with their messages, or once its window is
 	 * over.
 	 */
-	if (queue->own || qc_options_until_done(&queue->options) ||
-		qc_id_time(deleted->id) < qlog_now() - qc_options_dedup_window(&queue->options) || !withdraw_may_have_died(deleted))
+	if (queue->own || qc_options_until_done(&queue->options) || !withdraw_is_in_window(queue, deleted) || !withdraw_may_have_died(deleted))
 		return;
 	copies = qlog_copies(queue->id, queue->log, deleted->id);
 	left = withdraw_leaves_copy(copies);

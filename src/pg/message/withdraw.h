@@ -23,6 +23,12 @@ typedef struct QlogWithdrawals
 } QlogWithdrawals;
 
 /*
+ * Must the delete of this copy or dead letter leave the message's dedup id taken? That is so if a consumer group has
+ * finished the message, because a repeated push would give it to that group again.
+ */
+extern bool qlog_delete_keeps_id(const QlogQueue *queue, const QlogCopy *deleted);
+
+/*
  * The transaction has just deleted this copy or dead letter. If no group waits for the message any more, ask
  * for the withdrawal of its finished copies, which would keep its dedup id for the queue's window.
  */

@@ -112,14 +112,19 @@ dedup_lingers(const QlogDedup *dedup, const QcDedupTwin *twin)
 
 /*
  * Does the transaction delete the twin? One group's row may be only one of several copies, so where
- * the caller asks a QlogIsSpent, that decides.
+ * the caller asks a QlogIsSpent, that decides. Within the window, a twin that a group has finished still counts.
  */
 static bool
 dedup_deletes_twin(const QlogDedup *dedup, const QcDedupTwin *twin)
 {
-	return qlog_stage_deletes(dedup->queue, twin->cell.id) &&
-		(!dedup_lingers(dedup, twin) || dedup->on_duplicate == QLOG_DUPLICATE_REPLACE ||
-		 qlog_stage_newest_finish(dedup->queue, twin->cell.id)->group == QLOG_ALL_GROUPS);
+	const QlogFinish *request;
+
+	if (!qlog_stage_deletes(dedup->queue, twin->cell.id))
+		return false;
+	if (dedup->on_duplicate == QLOG_DUPLICATE_REPLACE)
+		return true;
+	request = qlog_stage_newest_finish(dedup->queue, twin->cell.id);
+	return dedup_lingers(dedup, twin) ? request->group == QLOG_ALL_GROUPS : !request->keeps_id;
 }
 
 /* Look up a twin as qlog_dedup_twin does, by its key. Returns true if no cell counts, even for other transactions. */

@@ -30,6 +30,7 @@ typedef struct QlogFinish
 	bool		reads:1;		/* it stands for a delivery, which only a copy can count */
 	bool		frees_flight:1; /* a withdrawal whose delete frees more memory than its range takes */
 	bool		unlocked:1;		/* the memory had no room for a lock (pg/message/cancel_overflow.h) */
+	bool		keeps_id:1;		/* a group has finished the message, so a delete frees no dedup id */
 	bool		traced;
 	bool		withdraws;		/* the message is finished and not locked; only its dedup id is
 								 * freed */

@@ -171,6 +171,15 @@ run({
     assert.equal(await sql('SELECT count(*) FROM qlog_messages'), '3');
   },
 
+  async 'a correction keeps the dedup id of a job that another group has finished'({ act }) {
+    await twoGroups();
+    const id = await sql("SELECT queue_push('jobs', '1', dedup_id => 'once')");
+    await kill(queue, 1, 'wrong');
+    await sql("SELECT FROM queue_pop('jobs', 1, 'audit', auto_ack => true)");
+    assert.equal((await act({ kind: 'correct', queue, id, payload: { format: 'json', text: '2' }, also: ['audit'] }, 1)).touched, 1);
+    assert.equal(await states("dedup_id = 'once'"), '2:ready audit:2:ready');
+  },
+
   async 'a message is pushed with its key, headers and delay, but not into a queue that is gone'() {
     await sql("SELECT queue_create('jobs')");
     const page = await open('queue', { queue });

@@ -1,4 +1,5 @@
-# A job that is replaced while it runs is not retried, and deleting a dead letter frees its dedup id: also after a crash and a failover.
+# A job that is replaced while it runs is not retried, and a delete frees the dedup id unless a group has finished the message:
+# also after a crash and a failover.
 
 use strict;
 use warnings;
@@ -131,6 +132,36 @@ $node->sql(push_sql('shared', 1, $_)) foreach qw(finished waiting);
 $node->sql("select queue_reject(min(lease_id)) from queue_pop('shared', 9); select queue_pop('shared', 1, 'g', auto_ack => true)");
 $node->sql("delete from qlog_messages where queue = 'shared' and state = 'dead'");
 
+# ---- A message that is deleted after its groups have got differently far
+
+my $ack = q{select queue_pop('two', 1, 'g', auto_ack => true);};
+my $fail = q{select queue_reject(lease_id) from queue_pop('two', 1, 'g');};
+my $redrive = q{select queue_redrive('two', 'g');};
+my $move = q{update qlog_messages set visible_at = now() + '1 h' where queue = 'two';};
+my @histories = (
+	[ acked => 'taken', $ack ],
+	[ untouched => 'free', '' ],
+	[ running => 'free', q{select queue_pop('two', 1, 'g');} ],
+	[ acked_with_the_delete => 'taken', q{begin; select queue_ack(lease_id) from queue_pop('two', 1, 'g');} ],
+	[ dead => 'free', $fail ],
+	[ dead_in_both => 'free', $fail . $fail =~ s/'g'/''/gr ],
+	[ redriven => 'free', "$fail $redrive" ],
+	[ redriven_and_acked => 'taken', "$fail $redrive $ack" ],
+	[ acked_and_redriven_in_the_other => 'taken', $ack . "$fail $redrive" =~ s/'g'/''/gr ],
+	[ rescheduled => 'free', $move ],
+	[ acked_and_rescheduled => 'taken', "$ack $move" ]);
+
+create('two');
+$node->sql("select queue_subscribe('two', 'g')");
+$node->safe_psql('postgres', push_sql('two', 1, $_->[0]) . "; $_->[2] delete from qlog_messages where queue = 'two';" . ($_->[2] =~ /^begin/ ? 'commit' : ''))
+  foreach @histories;
+$node->safe_psql('postgres', push_sql('two', 1, 'at once') . "; $ack begin; delete from qlog_messages where queue = 'two'; " . push_sql('two', 2, 'at once') . '; commit');
+is(rows('two'), '', 'the id of a finished message is taken for the transaction that deletes it too');
+
+create('newcomer');
+$node->safe_psql('postgres', q{select queue_subscribe('newcomer', 'early'); } . push_sql('newcomer', 1, 'k')
+	  . q{; select queue_subscribe('newcomer', 'late', 'new'); delete from qlog_messages where queue = 'newcomer'});
+
 sub check_ids
 {
 	my ($server, $when) = @_;
@@ -139,7 +170,10 @@ sub check_ids
 		'early k1 k4 k5 k7', "$when: deletes have freed the ids of dead letters, and a purge has not");
 	is(join(' ', map { is_free('redriven', $_, $server) } qw(dies waits stays)), 'free free taken', "$when: so it is after a redrive");
 	is(join(' ', map { is_free('shared', $_, $server) } qw(finished waiting)) . ' ' . rows('shared', $server),
-		'free taken g:1:ready', "$when: a message that another group still has keeps its id");
+		'taken taken g:1:ready', "$when: a message that another group has finished or still has keeps its id");
+	is_deeply({ map { $_->[0] => is_free('two', $_->[0], $server) } @histories }, { map { $_->[0] => $_->[1] } @histories },
+		"$when: a delete frees an id only if no group has finished the message");
+	is(rows('two', $server) . is_free('newcomer', 'k', $server), 'free', "$when: a group that began later has not finished it");
 	return;
 }
 
