@@ -74,6 +74,9 @@ qc_dedup_spread(uint64_t prefix, uint32_t n)
 /* Return the earliest push time that is within the queue's window. */
 extern int64_t qc_dedup_since(const QcQueue *queue, int64_t now);
 
+/* The same if a finished message of the queue may hold a dedup id, and otherwise 0. */
+extern int64_t qc_dedup_outlives_since(const QcState *st, const QcQueue *queue, int64_t now);
+
 /* May an unfinished message of the queue hold a dedup id from before that time? */
 extern bool qc_dedup_may_linger(const QcState *st, const QcQueue *queue);
 

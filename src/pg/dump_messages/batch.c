@@ -42,6 +42,15 @@ qlog_batch_add(QlogDumpRows *rows, const QlogDumpRow *row)
 	rows->count++;
 }
 
+void
+qlog_batch_add_uncounted(QlogDumpRows *rows, const QlogDumpRow *row)
+{
+	if (rows->nskipped > 0)
+		return;
+	qlog_batch_add(rows, row);
+	rows->count--;
+}
+
 char *
 qlog_batch_take(QlogDumpRows *rows)
 {

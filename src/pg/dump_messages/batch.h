@@ -6,7 +6,8 @@
  * stands for NULL, and the NULLs at the end of a column are left out. Names and JSON cannot contain the separators.
  * A dedup id can, so it is written in hexadecimal.
  *
- * No batch has a message behind another kind of row. So the filter need not look for NULLs in the columns that all messages have.
+ * No batch has a message or a dedup id behind another kind of row. So the filter need not look for NULLs in the columns that
+ * these two always have.
  */
 #ifndef QLOG_DUMP_MESSAGES_BATCH_H
 #define QLOG_DUMP_MESSAGES_BATCH_H
@@ -46,6 +47,9 @@ typedef struct QlogBatchReader
 extern void qlog_batch_init(QlogDumpRows *rows);
 
 extern void qlog_batch_add(QlogDumpRows *rows, const QlogDumpRow *row);
+
+/* Add a row that a second pass might not have. It is not counted, so it may come twice, but shifts no other row. */
+extern void qlog_batch_add_uncounted(QlogDumpRows *rows, const QlogDumpRow *row);
 
 /* Let the next row begin a new batch. */
 static inline void

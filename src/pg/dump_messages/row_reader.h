@@ -17,4 +17,7 @@ extern bool qlog_row_has_word(const TupleTableSlot *row, QlogDumpColumn column, 
 /* Fill in *message, which points into the row and the current memory context. Its groups join queue->named_groups. */
 extern void qlog_read_message_row(const TupleTableSlot *row, QlogRestoredQueue *queue, QlogSpooled *message);
 
+/* The same for a row "dedup_id". It sets only the partition and the frame. */
+extern void qlog_read_dedup_row(const TupleTableSlot *row, QlogSpooled *message);
+
 #endif							/* QLOG_DUMP_MESSAGES_ROW_READER_H */

@@ -21,6 +21,7 @@
 /* The states of a message, in the order in which a queue is filled. */
 typedef enum QlogSpooledState
 {
+	QLOG_SPOOLED_DONE,			/* only its ids are left; first, so that newer messages override it */
 	QLOG_SPOOLED_DEAD,
 	QLOG_SPOOLED_READY,
 	QLOG_SPOOLED_DELAYED		/* last, because it may fall due at once and take a position */
@@ -40,7 +41,7 @@ typedef struct QlogSpooled
 {
 	uint32		queue;			/* its index in the restore */
 	QlogSpooledState state;
-	int64		due;			/* of a delayed message, otherwise 0 */
+	int64		due;			/* of a delayed message, or the push of a done one; else 0 */
 	int64		ordinal;
 	QlogName	partition;
 	QcMessage	frame;

@@ -48,6 +48,10 @@ withdraw_may_have_died(const QlogCopy *copy)
 		return qlog_stage.ntaken > 0;
 	if (!copy->dedup)
 		return false;
+
+	/* A restore brings the dedup id of a redriven message's original, but no sign of its death. */
+	if (copy->imported)
+		return true;
 	qlog_lock_state();
 	may = withdraw_had_letters(copy->queue);
 
