@@ -100,3 +100,14 @@ COMMENT ON FUNCTION queue_back_off(bigint, uuid[], qlog_interval, text, boolean)
 Their partitions wait with them, and in an outage so does their consumer group.
 Returns the number of messages, or 0 if the lease is gone.
 Errors: those of queue_nack.';
+
+
+---- A cancel frees a dedup id only as a delete does
+
+COMMENT ON FUNCTION queue_cancel(text, uuid) IS
+'Removes a delayed, ready or retrying message for all consumer groups.
+It takes effect at COMMIT, like queue_delete.
+Returns false if a consumer holds the message, or if it is dead, finished or unknown.
+Errors: 42704, 42501 (no privilege push, or only push and another role pushed the
+  message with a dedup id), 22004, 40001 (changed since the snapshot of the
+  transaction), 40P01 (deadlock), 55P03 (lock_timeout), XX001, 53100, 53200, 25006.';

@@ -682,8 +682,7 @@ Errors: 42704, 42501 (no privilege; dead letters need manage), 22004, 22023 (the
 CREATE FUNCTION queue_cancel(queue text, message_id uuid) RETURNS boolean
 AS 'MODULE_PATHNAME', 'queue_cancel' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_cancel(text, uuid) IS
-'Removes a delayed, ready or retrying message for all consumer groups, and frees its
-  dedup id.
+'Removes a delayed, ready or retrying message for all consumer groups.
 It takes effect at COMMIT, like queue_delete.
 Returns false if a consumer holds the message, or if it is dead, finished or unknown.
 Errors: 42704, 42501 (no privilege push, or only push and another role pushed the
