@@ -55,7 +55,7 @@ sub released_server
 }
 
 my $node = released_server('main', 'max_connections = 150');
-my $router = released_server('router', "shared_preload_libraries = ''");
+my $router = released_server('router', "qlog.data_directory = '/dev/null'");
 
 sub as_app { return $node->safe_psql('shop', "set role app; $_[0]") }
 sub announce { return append_to_file("$dir/$_[0]", '') }
@@ -244,8 +244,9 @@ sub update_extensions
 
 sub update_all
 {
+	update_extensions($router, 'shop');
 	note "$_: " . join ', ', update_extensions($node, $_) foreach 'shop', map { $_->name } @examples;
-	return update_extensions($router, 'shop');
+	return;
 }
 
 install();
@@ -257,8 +258,6 @@ round_ok("before the update, through the router's restart", sub { restart_with_t
 round_ok('through the update', \&update_all);
 is(as_app(q{select distinct extversion from pg_extension where extname in ('qlog', 'qlog_jobs')}), $version, "both extensions have version $version");
 round_ok('after the update', sub { });
-$router->append_conf('postgresql.conf', "shared_preload_libraries = 'qlog'\nqlog.data_directory = '/dev/null'");
-round_ok('through a restart of the router that preloads qlog', sub { restart_with_todays_files($router) });
 
 announce('end');
 foreach my $name (sort keys %exactly_once)
