@@ -213,6 +213,19 @@ dumps(SimConfig *c)
 	c->dumps = true;
 }
 
+/* ... and queues grow by several files before they are dropped, so that a dump keeps only a part of a log. */
+static void
+dumped_drops(SimConfig *c)
+{
+	dumps(c);
+	c->names = 1;
+	c->shards = c->joint = c->rollback = c->groups = c->delay = c->dedup = c->reclaim = 0;
+	c->pop = 5;
+	c->large = c->noise = 100;
+	c->catalog = 10;
+	c->snapshot = 20;
+}
+
 /* Most messages have a dedup id, and these soon go to files; their records do not stay for any other reason. */
 static void
 deduplicated(SimConfig *c)
@@ -432,6 +445,7 @@ const SimScenario sim_scenarios[] = {
 	{"life-retained", "... that removes what is done", 16, retained, run_life, 0},
 	{"life-snapshot", "... that loses its checkpoint and begins with a snapshot", 16, snapshots, run_life, 0},
 	{"life-dump", "... whose logs a dump replays up to its cut", 16, dumps, run_life, 0},
+	{"life-dump-drops", "... while queues that it reads are dropped", 100, dumped_drops, run_life, 0},
 	{"life-dedup", "... with dedup ids that go to files", 16, deduplicated, run_life, 0},
 	{"life-redrive", "... with dead letters that are redriven", 12, redriven, run_life, 0},
 	{"life-pins", "... whose clients answer the same leases", 12, one_lease, run_life, 0},
