@@ -66,7 +66,7 @@ sub refuse_jobs
 sub make_choices
 {
 	$turn++;
-	$primary->sql(qq{select count(queue_push('fair', to_json(n), 'tenant ' || n % 5)) from generate_series(1, 60) n;
+	$primary->sql(qq{select count(queue_push('fair', to_json(n), 'tenant $turn ' || n % 5)) from generate_series(1, 60) n;
 		select pgmq.send('reads', to_jsonb(n)) from generate_series(1, 10) n;
 		select count(queue_push('ids', '1', 'key ' || n, n::text)) from generate_series(1, 2000 * $turn) n});
 	$primary->sql("select queue_fail(min(lease_id), null, '$_', 'it has failed') from queue_pop('fair', 10) having count(*) > 0")
