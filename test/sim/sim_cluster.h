@@ -110,6 +110,7 @@ typedef struct ClusterTxn
 	uint64_t	dedup_position;
 	uint64_t	numbers;		/* the queue whose counter it raises to its own number, or 0 */
 	uint64_t	removes;		/* the queue in which it deletes that position for all groups, or 0 */
+	bool		keeps_id;		/* that delete leaves the message's dedup id taken */
 	uint64_t	defers;			/* the same if it lets the message wait for ever */
 	ClusterLocker *locker;		/* holds that position, while it commits */
 	uint64_t	nacks;			/* the queue in which it only nacks from that position on, or 0 */

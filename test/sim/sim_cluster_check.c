@@ -5,7 +5,7 @@
  * A node's WAL says which transactions have committed: a joint one by its commit record, which stands
  * for its rows, and any other by its entry. A primary must show exactly their work in the queues that
  * travel, once and in order. So rows and messages agree, and a failover loses one suffix of both.
- * The same goes for dead letters, and a dedup id is taken exactly if its message is shown
+ * The same goes for dead letters, and a dedup id is taken exactly if its message is shown or its delete keeps the id,
  * and, with dedup_until = done, unfinished. So no two such messages may share an id (C19).
  * Queues that do not travel hold only the work of the primary's own timeline. A base backup may lack
  * some of that work, but none that its WAL carries.
@@ -138,6 +138,20 @@ check_is_removed(const Cluster *cluster, const Expected *expected, uint64_t queu
 	return false;
 }
 
+/* Has one of these transactions freed the message's dedup id? */
+static bool
+check_is_freed(const Cluster *cluster, const Expected *expected, uint64_t queue, uint64_t position)
+{
+	for (uint32_t i = 1; i <= cluster->ntxns; i++)
+	{
+		const ClusterTxn *txn = &cluster->txns[i];
+
+		if (expected->committed[i] && txn->removes == queue && txn->position == position && (!txn->keeps_id || CLUSTER_UNTIL_DONE(queue)))
+			return true;
+	}
+	return false;
+}
+
 static bool
 check_is_finished(QcState *st, QcQueue *queue, QcPartition *partition, uint64_t position)
 {
@@ -262,7 +276,7 @@ check_queue(Node *node, const Expected *expected, QcQueue *queue)
 		number = check_read(node, &cache, partition, at);
 		check_that(node, number > last, "a message is out of order or repeated:", queue->id, number);
 		seen[number / 10]++;
-		holds[number / 10] |= number % 10 == 0 && !removed &&
+		holds[number / 10] |= number % 10 == 0 && !check_is_freed(node->cluster, expected, queue->id, at) &&
 			!(CLUSTER_UNTIL_DONE(queue->id) && check_is_finished(st, queue, partition, at));
 		last = number;
 		if (since == 0 && !removed)

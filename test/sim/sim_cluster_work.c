@@ -485,7 +485,11 @@ work_delete(Node *node)
 	txn = work_begin(node, true);
 	txn->position = item.first;
 	if (finish.group == QC_NO_GROUP)
+	{
 		txn->removes = queue->id;
+		txn->keeps_id = node->cluster->ntxns % 2 == 0;
+		finish.copied = txn->keeps_id ? QC_FINISH_KEEPS_IDS : 0;
+	}
 	else if (sim_chance(w, 50))
 		txn->acks = queue->id;
 	else
