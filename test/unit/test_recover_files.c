@@ -274,7 +274,7 @@ test_retiring_raises_the_floor(void)
 
 	/* entry 2 stands in it */
 	expect_raised(2, 2);
-	expect_raised(1, 6);
+	expect_raised(1, 2);
 }
 
 /* Queue 1 is dropped by entry 7 and swept; *dead: rows taken before that. */
