@@ -187,6 +187,27 @@ $node->sql("delete from qlog_messages where queue = '$queue' and message_id = $i
 is(work("queue_ack($lease, array[" . join(',', @ids) . '])'), 'QL001', 'a late batch misses a deleted message too');
 is(work("queue_ack($lease, array[$ids[0], $ids[2]])") . '|' . rows_and_messages(), '2|1|0', 'unless it does not name it');
 
+# The pop shares the job's transaction, and may have acknowledged already.
+foreach my $case ([ 'false', 'QL001' ], [ 'true', '40001' ])
+{
+	my ($auto_ack, $expected) = @$case;
+	my $worker = QlogWire->to($node);
+
+	$queue = 'q' . ++$queues;
+	$node->sql("select queue_push('$queue', '1')");
+	$lease = $worker->value("begin; select lease_id from queue_pop('$queue', auto_ack => $auto_ack)");
+	$node->sql("delete from qlog_messages where queue = '$queue'");
+	$worker->value("insert into paid values ('$queue'); select queue_ack($lease) where not $auto_ack");
+	is($worker->query('commit')->{error} . '|' . rows_and_messages(), "$expected|0|0", "a deleted job does not commit with auto_ack $auto_ack");
+	$worker->close;
+}
+foreach my $removal (q{select queue_cancel(QUEUE, ID)}, 'delete from qlog_messages where queue = QUEUE')
+{
+	($lease, @ids) = expired(1);
+	$node->sql($removal =~ s/QUEUE/'$queue'/r =~ s/\bID\b/$ids[0]/r);
+	is(join('|', map({ work("queue_ack($lease)") } 1, 2), rows_and_messages()), 'QL001|QL001|0|0', "a late ack and its repetition miss after $removal");
+}
+
 # An answer that finishes nothing.
 foreach my $answer ('queue_ack(LEASE, array[ID])', 'queue_reject(LEASE, array[ID])', 'job_ack(LEASE, ID)')
 {

@@ -56,6 +56,7 @@ $node->sql("drop database $_") foreach qw(handled unflagged);
 # The sweep at each whole minute would find these members too, but only in the first second of a minute.
 my %ends = (
 	'a plain ack' => "select queue_ack(lease_id) from queue_pop('parts')",
+	'a delete' => "delete from qlog_messages where queue = 'parts' and state = 'ready'",
 	'a nack' => "select queue_nack(lease_id) from queue_pop('parts')",
 	'an expired lease' => "select queue_pop('parts', lease => '1 s')");
 foreach my $end (sort keys %ends)
@@ -74,6 +75,9 @@ foreach my $end (sort keys %ends)
 	}
 	cmp_ok($second, '>', 1, "$end ends a flow, without waiting for the sweep");
 }
+
+# The outcome of the plain ack would stay for a day.
+$node->safe_psql('scheduled', 'delete from _qlog_jobs.outcomes');
 
 $node->safe_psql('scheduled', "select flow_push(flow_set(flow_open('after'), deadline => now() + '4 s'), 'parts', '1')");
 wait_for('scheduled', $follow_up, 'a deadline stops a flow');

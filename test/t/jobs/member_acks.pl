@@ -52,6 +52,17 @@ foreach my $ack (
 }
 is($node->sql("select partition, attempt, result is null from job_outcomes where queue = '$queue' order by 1"), "ann|1|t\nbob|1|t", 'the outcomes have no result');
 
+# The member is newer than the snapshot of the pop that waits for it.
+my $waiter = QlogWire->to($node);
+my $awaited = 'q' . ($queues + 1);
+$waiter->value("set default_transaction_isolation = 'repeatable read'; select queue_create('$awaited')");
+$waiter->send_query("select from queue_pop('$awaited', 2, wait => '5 s', auto_ack => true)");
+$node->poll_sql(q{select count(*) = 1 from pg_stat_activity where query ~ '^select from queue_pop' and state = 'active' and wait_event is not null});
+open_flow();
+is($waiter->result->{error}, undef, 'a waiting pop under REPEATABLE READ commits');
+$db->value("select from queue_pop('$queue', 2, auto_ack => true)");
+is(ending(), 'done,done|2|1', 'and ends its members');
+
 # The lease comes from another session.
 foreach my $ack (
 	'select queue_ack(LEASE, strict => false)',
