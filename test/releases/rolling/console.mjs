@@ -66,7 +66,7 @@ async function steerMessages(queue) {
   const { pushed } = await act(1, 'correct', { queue, id, payload: json('4'), also: [] });
   await act(1, 'release', { queue, lease: await pop(queue, 'lease_id') });
   await pop(queue, "queue_back_off(lease_id, NULL, '1 h')");
-  await act(1, 'end-back-off', { queue, groups: [''] });
+  await act(1, 'end-back-off', { queue });
   await until(() => pop(queue, 'queue_ack(lease_id)'));
   await act(1, 'run-again', { queue, id: pushed });
   assert.equal(await contents(queue), 'ready 4');
