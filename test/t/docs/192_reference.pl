@@ -55,6 +55,9 @@ sub call_of
 	{
 		my ($argument, $type, $default) = /^(?:INOUT )?(\w+) (\S+)(?: = (.*))?$/;
 
+		# No value means all, so such an argument gets the default partition or no ids.
+		$default = $type eq 'text' ? q{''} : q{'{}'} if ($default // '') eq 'all';
+
 		# A seek needs one target, and a pause its side.
 		$default //= q{'pop'} if $argument eq 'side';
 		push @arguments, "$argument => " . ($argument eq 'to_end' ? 'true' : $default // 'NULL') . "::$type";
