@@ -20,7 +20,8 @@ typedef struct HoleSearch
 	QcRefill   *refill;
 	QcScan		scan;
 	uint64_t	through;		/* the last seq before the scan's stop */
-	bool		lacks_earlier;	/* no record was read yet, and the file before the first one is gone */
+	bool		lacks_earlier;	/* no record was read yet, and the file before the first one is
+								 * gone */
 	QcNeighbour last;			/* the record that was read last */
 	QcScanPlace behind;			/* the place behind it */
 } HoleSearch;
@@ -35,7 +36,10 @@ find_read_header(QcFiles *files, uint64_t log, uint64_t file, QcFileHeader *head
 		qc_file_header_decode(bytes, sizeof(bytes), header, NULL) != QC_OK)
 		return false;
 
-	/* A header has no checksum, and zeros may have taken its end. The salt comes last, or else the length of a record. */
+	/*
+	 * A header has no checksum, and zeros may have taken its end. The salt comes last, or else the
+	 * length of a record.
+	 */
 	return header->salt != 0 ? header->salt == qc_file_salt(files->directory_id, log, file) : qc_load_u32(bytes + QC_FILE_HEADER_SIZE) != 0;
 }
 
@@ -191,7 +195,7 @@ find_add_hole(HoleSearch *search, QcScanPlace bad, QcScanPlace to, QcNeighbour n
 {
 	QcRefill   *refill = search->refill;
 	QcHole		hole = {.log = search->scan.log, .first_part = refill->nparts, .is_damage = bad.file != 0,
-	.after = search->last, .before = next, .last_seq = next.seq != 0 ? next.seq : search->through};
+		.after = search->last, .before = next, .last_seq = next.seq != 0 ? next.seq : search->through};
 	QcScanPlace from = search->behind;
 	QcHolePart	last = {.file = to.file, .end = to.position};
 	QcStatus	status;
@@ -204,7 +208,10 @@ find_add_hole(HoleSearch *search, QcScanPlace bad, QcScanPlace to, QcNeighbour n
 	last.position = from.file == to.file ? from.position : 0;
 	status = find_add_closed_parts(search, &hole, from, to.file, err);
 
-	/* Zeros look like unused space, but before the stop they were records. Before a record, the scan has passed over pads. */
+	/*
+	 * Zeros look like unused space, but before the stop they were records. Before a record, the
+	 * scan has passed over pads.
+	 */
 	if (status == QC_OK && qc_refill_room(&last) >= QC_RECORD_HEADER_SIZE && (bad.file != 0 || next.seq == 0))
 	{
 		hole.is_damage = true;

@@ -23,8 +23,8 @@ typedef struct Search
 {
 	Oid			pop;
 	List	   *range_table;
-	bool		is_built_in;	/* it depends on no relation, and on no other function than the
-								 * pop and built-in ones */
+	bool		is_built_in;	/* it depends on no relation, and on no other function than the pop
+								 * and built-in ones */
 } Search;
 
 /* These read a large object, or run a query, with the snapshot of the statement that calls them. */
@@ -87,7 +87,10 @@ reads_in_expression(Node *node, void *context)
 	if (node == NULL || IsA(node, Var) || IsA(node, Const) || (IsA(node, FuncExpr) && ((FuncExpr *) node)->funcid == search->pop))
 		return false;
 
-	/* No built-in operator or cast reads rows, and finding their functions would cost lookups in the catalog. */
+	/*
+	 * No built-in operator or cast reads rows, and finding their functions would cost lookups in
+	 * the catalog.
+	 */
 	if ((IsA(node, FuncExpr) || !search->is_built_in) && check_functions_in_node(node, reads_in_function, NULL))
 		return true;
 	return expression_tree_walker(node, reads_in_expression, context);

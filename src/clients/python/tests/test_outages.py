@@ -269,7 +269,7 @@ class Outages(flavors.Threads, RunnerTest):
         self.assertEqual((calls, self.done(), self.stat("acked, nacked")), ([1, 2, 3], [2], (3, 0)))
 
     def test_packets_are_lost_right_after_a_login(self):
-        """The question whether the server is the primary gets no answer, not even from the kernel."""
+        """Not even the kernel answers the question whether the server is the primary."""
         relay = Relay(self)
 
         def handle(job):

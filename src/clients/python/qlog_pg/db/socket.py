@@ -12,6 +12,7 @@ import threading
 from typing import Callable, NamedTuple
 
 _TCP_CLOSE = 7  # a state in Linux's TCP_INFO
+_TCP_USER_TIMEOUT = 18  # Linux's number, which older type stubs lack
 
 
 def limit_unconfirmed(fileno: int, milliseconds: int) -> None:
@@ -19,7 +20,7 @@ def limit_unconfirmed(fileno: int, milliseconds: int) -> None:
     if sys.platform == "linux":
         # A Unix socket refuses the option, and needs none.
         with contextlib.suppress(OSError), socket.socket(fileno=socket.dup(fileno)) as duplicate:
-            duplicate.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, milliseconds)
+            duplicate.setsockopt(socket.IPPROTO_TCP, _TCP_USER_TIMEOUT, milliseconds)
 
 
 class Address(NamedTuple):
