@@ -109,7 +109,7 @@ define_group_create(QcState *st, const QcApply *apply, const QcGroupCreate *crea
 							(unsigned long long) create->group,
 							(unsigned long long) create->queue);
 	group = qc_group_make(st, queue, create->group, &create->name, create->start,
-						  create->start_at, !apply->recovering);
+						  create->start == QC_START_NEW ? -(int64_t) apply->seq : create->start_at, !apply->recovering);
 	if (group == NULL)
 		return qc_apply_full(err);
 	if (apply->xid != 0)

@@ -94,11 +94,12 @@ typedef struct Consumer
 {
 	uint64		group;
 	uint64		dead_side;
+	uint64		first_seq;		/* it has got no message of an earlier entry */
 } Consumer;
 
 /*
  * Copy the groups that may have finished this copy's message, and return their number. A group without any ack has instead
- * begun after the message, unless a restore has reset its count. Returns 0 if the queue has no dedup ids, or only the group
+ * skipped the message, unless a restore has reset its count. Returns 0 if the queue has no dedup ids, or only the group
  * for which the message is deleted. Takes the state lock, shared.
  */
 static uint32
@@ -114,8 +115,10 @@ withdraw_find_consumers(const QlogCopy *copy, Consumer *consumers)
 		for (const QcGroup *group = QC_AT(qlog_state, QcGroup, queue->groups); group != NULL && n < QC_GROUPS_MAX;
 			 group = QC_AT(qlog_state, QcGroup, group->next))
 		{
+			uint64		first_seq = group->start_at < 0 ? -(uint64) group->start_at : 0;
+
 			if (group->state == QC_GROUP_LIVE && (group->acked > 0 || copy->imported))
-				consumers[n++] = (Consumer) {group->id, group->dead_partition};
+				consumers[n++] = (Consumer) {group->id, group->dead_partition, first_seq};
 		}
 	}
 	qlog_unlock_state();
@@ -168,7 +171,7 @@ withdraw_has_finished(const Consumer *consumer, const List *copies)
 			has_finished = false;
 		else if (copy->only == consumer->group)
 			has_finished = withdraw_is_passed(copy, consumer->group);
-		else if (copy->only == QLOG_ALL_GROUPS && copy->target != 0)
+		else if (copy->only == QLOG_ALL_GROUPS && copy->target != 0 && copy->seq >= consumer->first_seq)
 			has_finished |= withdraw_is_passed(copy, consumer->group);
 	}
 	return has_finished;

@@ -160,7 +160,8 @@ is(rows('two'), '', 'the id of a finished message is taken for the transaction t
 
 create('newcomer');
 $node->safe_psql('postgres', q{select queue_subscribe('newcomer', 'early'); } . push_sql('newcomer', 1, 'k')
-	  . q{; select queue_subscribe('newcomer', 'late', 'new'); delete from qlog_messages where queue = 'newcomer'});
+	  . q{; select queue_subscribe('newcomer', 'late', 'new'); } . push_sql('newcomer', 2, 'later')
+	  . q{; select queue_pop('newcomer', 1, 'late', auto_ack => true); delete from qlog_messages where queue = 'newcomer'});
 
 sub check_ids
 {
@@ -173,7 +174,8 @@ sub check_ids
 		'taken taken g:1:ready', "$when: a message that another group has finished or still has keeps its id");
 	is_deeply({ map { $_->[0] => is_free('two', $_->[0], $server) } @histories }, { map { $_->[0] => $_->[1] } @histories },
 		"$when: a delete frees an id only if no group has finished the message");
-	is(rows('two', $server) . is_free('newcomer', 'k', $server), 'free', "$when: a group that began later has not finished it");
+	is(rows('two', $server) . join(' ', map { is_free('newcomer', $_, $server) } qw(k later)),
+		'free taken', "$when: a group has finished no message from before its beginning");
 	return;
 }
 
