@@ -256,6 +256,8 @@ sub reschedule
 	foreach my $lease (grep { $self->holds($_, $n) } keys %{ $self->{leases} })
 	{
 		my @ns = ($n, $is_deleted ? () : $self->_followers_in($lease, $n));
+
+		$self->{leases}{$lease}{has_lost} = 1;
 		my $group = $self->_take_out($lease, @ns);
 
 		foreach my $each (@ns)

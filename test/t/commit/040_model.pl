@@ -646,7 +646,10 @@ sub answer
 	my ($lease, $left, $some) = choose_lease($client, $queue);
 
 	return unless defined $lease && @$some;
-	my $ids = @$some == @$left ? '' : ', ' . ids_of($queue, @$some);
+
+	# Without ids, the answer would miss what the lease has lost, and an open transaction could not commit its pushes.
+	my $would_miss = $client->{tx} && $models{$queue}{leases}{$lease}{has_lost};
+	my $ids = @$some == @$left && !$would_miss ? '' : ', ' . ids_of($queue, @$some);
 	my @named = $ids eq '' ? @{ $models{$queue}{leases}{$lease}{ns} } : @$some;
 
 	return waits($client, $function, "select $function($lease$ids)") if locked($client, $queue, map { "message $_" } @named);
