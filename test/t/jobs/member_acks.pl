@@ -93,6 +93,15 @@ $lease = lease();
 $db->value("delete from qlog_messages where queue = '$queue' and partition = 'ann'");
 is($db->value("select queue_ack($lease)"), 1, 'the rows of members do not fail the COMMIT of a miss');
 
+# The transaction goes on to change the queue.
+foreach my $change (q{queue_purge('QUEUE')}, q{queue_seek('QUEUE', '', to_end => true)}, q{queue_unsubscribe('QUEUE', '')},
+	q{queue_rename('QUEUE', 'QUEUE renamed')}, q{queue_drop('QUEUE')})
+{
+	open_flow();
+	is($node->sqlstate('begin; select queue_ack(' . lease() . '); select ' . $change =~ s/QUEUE/$queue/gr . '; commit'), undef,
+		"the ack of members commits beside $change");
+}
+
 # Other jobs.
 open_flow();
 $db->value("select queue_subscribe('$queue', 'search'), queue_push('plain', '1', headers => '{\"quick\": \"qlog_flows\"}')");
