@@ -27,7 +27,7 @@ function onDuplicate(qlog: Sql, { queue, id, also }: Correction): Sql {
 }
 
 /**
- * One push replaces the copies of all groups. The window has them all deleted first, which frees their dedup id.
+ * One push replaces the copies of all groups. The window has them all deleted first, which may free their dedup id.
  * A copy that has died has no ttl, and must not get that of another group's copy.
  */
 export function correction({ qlog }: Transaction, action: Correction): Sql {
