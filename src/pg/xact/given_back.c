@@ -18,10 +18,11 @@
 /* The arrays are in the memory of the stage. */
 typedef struct GivenBack
 {
-	uint64	   *leases;			/* in the order of the calls */
+	uint64	   *leases;			/* those that had messages to give back, in the order of the calls */
 	uint32		nleases;
 	uint32		maxleases;
-	bool		has_rows;		/* at the newest call */
+	uint64		called_for;		/* the lease of the newest call */
+	bool		has_rows;		/* at that call */
 	QcWithheld *withheld;
 	uint32		nwithheld;
 	uint32		maxwithheld;
@@ -38,20 +39,20 @@ given_statement_writes(void)
 	return plan != NULL && (plan->hasModifyingCTE || (plan->commandType != CMD_SELECT && plan->commandType != CMD_UTILITY));
 }
 
-static bool
-given_is_newest(uint64 lease)
+static void
+given_note_lease(uint64 lease)
 {
-	return given.nleases > 0 && given.leases[given.nleases - 1] == lease;
+	if (given.nleases > 0 && given.leases[given.nleases - 1] == lease)
+		return;
+	given.leases = qlog_stage_grow(given.leases, given.nleases, &given.maxleases, sizeof(uint64), FIRST_ROOM);
+	given.leases[given.nleases++] = lease;
 }
 
 void
 qlog_given_back_begin(uint64 lease)
 {
+	given.called_for = lease;
 	given.has_rows = qlog_xact_has_rows() || given_statement_writes();
-	if (given_is_newest(lease))
-		return;
-	given.leases = qlog_stage_grow(given.leases, given.nleases, &given.maxleases, sizeof(uint64), FIRST_ROOM);
-	given.leases[given.nleases++] = lease;
 }
 
 bool
@@ -68,7 +69,10 @@ qlog_given_back_has(uint64 lease)
 bool
 qlog_given_back_make_room(uint64 lease, uint32 n)
 {
-	if (!given.has_rows || !given_is_newest(lease))
+	if (lease != given.called_for)
+		return false;
+	given_note_lease(lease);
+	if (!given.has_rows)
 		return false;
 	while (given.maxwithheld - given.nwithheld < n)
 		given.withheld = qlog_stage_grow(given.withheld, given.maxwithheld, &given.maxwithheld, sizeof(QcWithheld), FIRST_ROOM);
@@ -102,7 +106,7 @@ given_end_withholding(void)
 void
 qlog_given_back_end(void)
 {
-	if (given.leases == NULL)
+	if (given.called_for == 0)
 		return;
 	if (given.nwithheld > 0)
 		given_end_withholding();

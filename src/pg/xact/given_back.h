@@ -18,10 +18,10 @@
 /* An SQL function is about to give back messages of this lease. */
 extern void qlog_given_back_begin(uint64 lease);
 
-/* Has this transaction made such a call for the lease? */
+/* Has such a call of this transaction found messages of the lease? */
 extern bool qlog_given_back_has(uint64 lease);
 
-/* Must the messages that leave this lease now be withheld? If so, this makes room for n of them. */
+/* Note that n messages are about to leave this lease. If they must be withheld, make room for them and return true. */
 extern bool qlog_given_back_make_room(uint64 lease, uint32 n);
 
 /* Withhold one of these, as qc_withhold() does. The caller holds the state lock exclusively. Never raises. */

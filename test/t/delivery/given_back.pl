@@ -145,6 +145,15 @@ foreach my $removal ('delete from qlog_messages where queue = QUEUE', 'select qu
 	is($other->value("select count(*) from qlog_messages where queue = '$queue' and consumer_group = ''"), 0, "$removal meanwhile");
 }
 
+$lease = leased(1, time => '10 ms');
+$node->poll_sql("select count(*) = 1 from queue_pop('$queue', auto_ack => true)");
+is($node->sqlstate("begin; $write; select $_($lease); select queue_ack($lease); commit"), 'QL001', "a $_ that gives nothing back excuses no ack")
+  foreach qw(queue_nack queue_release);
+
+$lease = leased(1);
+$worker->value("$write; select queue_ack($lease)");
+is($node->sqlstate("begin; $write; select queue_ack($lease); prepare transaction 'again'"), '0A000', 'a repeated ack cannot be prepared');
+
 $lease = leased(1, options => '{"retry_limit": 0}');
 $worker->value("$write; select queue_nack($lease, reason => 'bad')");
 is($other->value("select reason from qlog_dead_letters where queue = '$queue'"), 'bad', 'a last attempt becomes a dead letter');

@@ -217,7 +217,8 @@ foreach my $answer ('queue_ack(LEASE, array[ID])', 'queue_reject(LEASE, array[ID
 }
 foreach my $first ('select queue_ack(LEASE)', 'select queue_reject(LEASE)', 'select queue_release(LEASE)')
 {
-	foreach my $make (\&leased, \&expired)
+	# A late release gives nothing back.
+	foreach my $make (\&leased, $first =~ /release/ ? () : \&expired)
 	{
 		($lease) = $make->(1);
 		is(work("queue_ack($lease)", "insert into paid values ('x'); $first" =~ s/LEASE/$lease/r), 0, "an ack of the rest is no miss after its transaction's $first");
