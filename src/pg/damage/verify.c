@@ -323,6 +323,9 @@ qlog_verify_log(QlogVerify *v, uint64 log)
 	v->cover.n = 0;
 	if (!verify_find_tail(v, log))
 		return;
+
+	/* A file that this session has open would seem intact after somebody has removed it. */
+	qlog_files_forget(log, 0);
 	ids = verify_list_files(log, v->file, &n);
 	for (uint32 i = 0; i < n; i++)
 		verify_log_file(v, ids[i]);

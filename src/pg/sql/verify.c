@@ -150,9 +150,15 @@ verify_log_and_queues(ReturnSetInfo *result, QlogVerify *verify, Target **target
 	verify_put_findings(result, verify, end - first == 1 ? targets[first] : NULL);
 	for (uint32 i = first; i < end; i++)
 	{
+		QlogListed	listed;
+
 		qlog_verify_queue(verify, targets[i]->id);
 		for (uint32 k = 0; k < verify->nmissing; k++)
 			verify_put_row(result, targets[i], NULL, NULL, &verify->missing[k], "messages are in no file");
+
+		/* A start may have mended the files of a queue that it has put out of service. */
+		if (verify->nfindings == 0 && verify->nmissing == 0 && qlog_list_get(targets[i]->id, &listed) && listed.damaged)
+			verify_put_row(result, targets[i], NULL, NULL, NULL, "queue is intact, but out of service until it is repaired");
 	}
 }
 

@@ -6,6 +6,7 @@ use warnings;
 
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogWire;
 use Test::More;
 
 QlogNode::plain_layout();
@@ -93,6 +94,18 @@ foreach my $first (3, 1)
 	is(shown() . '; ' . findings(), join(' ', 1 .. 42) . '; 0', "the files from $first on are gone: the log goes on");
 }
 
+# The session that repairs has the removed file open.
+new_queue();
+my $session = QlogWire->to($node);
+
+$session->value("select queue_push('$queue', '[$_]')") foreach 1, 2;
+$session->value("select count(*) from queue_peek('$queue', batch => 2); select qlog_checkpoint()");
+unlink file(1) or die $!;
+$session->value("select count(*) from qlog_repair('$queue', false)");
+ok(-e file(1), 'a session that has used a file notices that it is gone');
+is(shown() . '; ' . findings(), '1 2; 0', 'and its repair restores the messages');
+$session->close;
+
 # A start that cannot write the mend keeps the stash, so the next one mends.
 foreach ([ 'two closed files are gone', sub { unlink file($_) or die $! foreach 1, 2 } ], [ 'the active file is cut short', sub { cut(3, 450_000) } ])
 {
@@ -156,7 +169,9 @@ foreach ([ 'has noise in its last sectors', sub { QlogNode::patch($_[0], written
 fill_new_queue();
 crash_with(sub { unlink map { file($_) } 1 .. 4 });
 is($node->sqlstate('select count(*) from qlog_messages'), 'XX001', 'a log without files refuses the start');
-$node->sql("select from qlog_repair(NULL, false); select from qlog_repair('$queue', false)");
+$node->sql('select from qlog_repair(NULL, false)');
+is($node->sql('select distinct queue from qlog_verify()'), $queue, 'qlog_verify then names the queue that is out of service');
+$node->sql("select from qlog_repair('$queue', false)");
 is(shown(), $all, 'its repair restores what the WAL has');
 
 # The cut takes messages 5 to 9, and the WAL has those from 7 on.
