@@ -99,6 +99,7 @@ qlog_copy_describe(QlogCopy *copy, const QcMessage *message)
 	const QcGroup *group;
 
 	copy->seq = qlog_fetch_seq();
+	copy->created_at = qlog_fetch_created_at();
 	copy->expired = qlog_ttl_is_over(message);
 	copy->imported = (message->flags & QC_FRAME_IMPORTED) != 0;
 	copy->dedup = message->dedup_len > 0;

@@ -72,6 +72,7 @@ typedef struct QlogCopy
 
 	/* From its record. */
 	uint64		seq;
+	int64		created_at;
 	uint64		only;			/* the one group that gets it, QLOG_ALL_GROUPS, or
 								 * QLOG_NO_SUCH_GROUP */
 	bool		expired;		/* its time to live is over */

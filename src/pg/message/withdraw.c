@@ -94,13 +94,12 @@ typedef struct Consumer
 {
 	uint64		group;
 	uint64		dead_side;
-	uint64		first_seq;		/* it has got no message of an earlier entry */
+	int64		start_at;		/* as in QcGroup */
 } Consumer;
 
 /*
- * Copy the groups that may have finished this copy's message, and return their number. A group without any ack has instead
- * skipped the message, unless a restore has reset its count. Returns 0 if the queue has no dedup ids, or only the group
- * for which the message is deleted. Takes the state lock, shared.
+ * Copy the groups that may have finished this copy's message, and return their number. Returns 0 if the queue has no dedup
+ * ids, or only the group for which the message is deleted. Takes the state lock, shared.
  */
 static uint32
 withdraw_find_consumers(const QlogCopy *copy, Consumer *consumers)
@@ -115,10 +114,8 @@ withdraw_find_consumers(const QlogCopy *copy, Consumer *consumers)
 		for (const QcGroup *group = QC_AT(qlog_state, QcGroup, queue->groups); group != NULL && n < QC_GROUPS_MAX;
 			 group = QC_AT(qlog_state, QcGroup, group->next))
 		{
-			uint64		first_seq = group->start_at < 0 ? -(uint64) group->start_at : 0;
-
-			if (group->state == QC_GROUP_LIVE && (group->acked > 0 || copy->imported))
-				consumers[n++] = (Consumer) {group->id, group->dead_partition, first_seq};
+			if (group->state == QC_GROUP_LIVE)
+				consumers[n++] = (Consumer) {group->id, group->dead_partition, group->start_at};
 		}
 	}
 	qlog_unlock_state();
@@ -154,6 +151,13 @@ withdraw_is_passed(const QlogCopy *copy, uint64 group)
 		 qlog_stage_find_reject(holder->lease, copy->loc.partition, copy->loc.position) == NULL);
 }
 
+/* Did the group begin at a later seq or time than this copy's? A position in start_at is less than any time. */
+static bool
+withdraw_began_after(const Consumer *consumer, const QlogCopy *copy)
+{
+	return consumer->start_at < 0 ? copy->seq < -(uint64) consumer->start_at : copy->created_at < consumer->start_at;
+}
+
 /*
  * Has the group finished the message with these copies, oldest first? A group also gets past a copy that dies in it. Its dead
  * letter then follows, or at least the copy that is redriven to it.
@@ -171,7 +175,7 @@ withdraw_has_finished(const Consumer *consumer, const List *copies)
 			has_finished = false;
 		else if (copy->only == consumer->group)
 			has_finished = withdraw_is_passed(copy, consumer->group);
-		else if (copy->only == QLOG_ALL_GROUPS && copy->target != 0 && copy->seq >= consumer->first_seq)
+		else if (copy->only == QLOG_ALL_GROUPS && copy->target != 0 && !withdraw_began_after(consumer, copy))
 			has_finished |= withdraw_is_passed(copy, consumer->group);
 	}
 	return has_finished;

@@ -158,9 +158,13 @@ $node->safe_psql('postgres', push_sql('two', 1, $_->[0]) . "; $_->[2] delete fro
 $node->safe_psql('postgres', push_sql('two', 1, 'at once') . "; $ack begin; delete from qlog_messages where queue = 'two'; " . push_sql('two', 2, 'at once') . '; commit');
 is(rows('two'), '', 'the id of a finished message is taken for the transaction that deletes it too');
 
+create('first');
+$node->safe_psql('postgres', q{select queue_subscribe('first', 'g'); } . push_sql('first', 1, 'k')
+	  . q{; begin; select queue_ack(lease_id) from queue_pop('first', 1, 'g'); delete from qlog_messages where queue = 'first'; commit});
+
 create('newcomer');
 $node->safe_psql('postgres', q{select queue_subscribe('newcomer', 'early'); } . push_sql('newcomer', 1, 'k')
-	  . q{; select queue_subscribe('newcomer', 'late', 'new'); } . push_sql('newcomer', 2, 'later')
+	  . q{; select queue_subscribe('newcomer', 'late', 'new'); select queue_subscribe('newcomer', 'timed', now()::text); } . push_sql('newcomer', 2, 'later')
 	  . q{; select queue_pop('newcomer', 1, 'late', auto_ack => true); delete from qlog_messages where queue = 'newcomer'});
 
 sub check_ids
@@ -174,6 +178,7 @@ sub check_ids
 		'taken taken g:1:ready', "$when: a message that another group has finished or still has keeps its id");
 	is_deeply({ map { $_->[0] => is_free('two', $_->[0], $server) } @histories }, { map { $_->[0] => $_->[1] } @histories },
 		"$when: a delete frees an id only if no group has finished the message");
+	is(is_free('first', 'k', $server), 'taken', "$when: a group's first ack counts too");
 	is(rows('two', $server) . join(' ', map { is_free('newcomer', $_, $server) } qw(k later)),
 		'free taken', "$when: a group has finished no message from before its beginning");
 	return;
