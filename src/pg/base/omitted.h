@@ -4,7 +4,7 @@
  *
  * A call that changes all messages unless an argument narrows it must not do so after a lookup that found nothing. But a
  * function gets a default as it gets any other value. So the default is current_setting('qlog.omitted'), a random uuid
- * of this start of the server. Unlike a function of qlog, that needs no privilege, and a router has it too.
+ * of this start of the server. Unlike a function of qlog, that needs no privilege.
  */
 #ifndef QLOG_BASE_OMITTED_H
 #define QLOG_BASE_OMITTED_H

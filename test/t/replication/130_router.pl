@@ -48,9 +48,11 @@ my $signatures = q{select proname || '(' || pg_get_function_arguments(oid) || ')
 	where pronamespace = 'public'::regnamespace and proname ~ '^(has_)?queue_' and coalesce(proargnames[1], '') !~ '^(has_)?queue_' order by 1};
 
 # The router has built-in types in place of qlog_json and qlog_interval, and takes a role only as text. An overload reads the delay 'infinity'.
+# It has its own mark for an omitted argument.
 sub comparable
 {
-	my %seen = map { s/qlog_interval/interval/gr =~ s/role_id regrole/role text/r =~ s/payload_(?:text|jsonb?)/payload/r
+	my %seen = map { s/qlog_interval/interval/gr =~ s/qlog_router\.omitted\(\)/current_setting('qlog.omitted'::text)/r
+		  =~ s/role_id regrole/role text/r =~ s/payload_(?:text|jsonb?)/payload/r
 		  =~ s/\b(payloads?|headers|operations) (?:qlog_json|jsonb?|text)(\[\])?(?:( DEFAULT NULL)[^,)]*)?/"$1 JSON" . ($2 || '') . ($3 || '')/ger => 1 }
 	  grep { !/^queue_release.*delay text/ } @_;
 
