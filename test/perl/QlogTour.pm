@@ -88,7 +88,7 @@ sub _run
 
 	my @values = map {
 		my $name = $names->[$_] // '';
-		my $is_needed = $_ < $routine->{required} || $name eq 'batch';
+		my $is_needed = $_ < $routine->{required} || $name eq 'batch' || "$routine->{name} $name" eq 'queue_redrive message_ids';
 
 		$given{$name} // ($is_needed ? $self->_value($name, $routine->{types}[$_]) : undef)
 	} 0 .. $count - 1;
