@@ -111,3 +111,24 @@ Returns false if a consumer holds the message, or if it is dead, finished or unk
 Errors: 42704, 42501 (no privilege push, or only push and another role pushed the
   message with a dedup id), 22004, 40001 (changed since the snapshot of the
   transaction), 40P01 (deadlock), 55P03 (lock_timeout), XX001, 53100, 53200, 25006.';
+
+
+---- An UPDATE makes a dead letter
+
+COMMENT ON FOREIGN TABLE qlog_messages IS
+'Has a row for each unfinished message and consumer group.
+An UPDATE may change visible_at, or set state to ''dead''; it locks a message as it does
+  a row, and so do DELETE and FOR UPDATE.
+A role sees the queues on which it has a privilege, and pg_monitor sees all.
+Payloads, headers, dedup ids and errors are NULL without the privilege pop or
+  pg_read_all_data.';
+
+
+---- Waiting for others never costs an attempt
+
+COMMENT ON FUNCTION queue_fail(bigint, uuid[], text, text) IS
+'Answers a failed job as a handler would: the SQLSTATE of its error selects a retry, an
+  uncounted retry after a conflict, or a dead letter (QL005).
+Pass the error''s text as the reason, by which a push that qlog has refused is known.
+Returns the number of messages, or 0 if the lease is gone.
+Errors: 22023 (not an SQLSTATE), and those of queue_nack and queue_reject.';

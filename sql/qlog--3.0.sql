@@ -188,7 +188,8 @@ CREATE FOREIGN TABLE qlog_messages (
 SERVER qlog_messages;
 COMMENT ON FOREIGN TABLE qlog_messages IS
 'Has a row for each unfinished message and consumer group.
-DELETE, an UPDATE of visible_at, and FOR UPDATE lock a message as they do a row.
+An UPDATE may change visible_at, or set state to ''dead''; it locks a message as it does
+  a row, and so do DELETE and FOR UPDATE.
 A role sees the queues on which it has a privilege, and pg_monitor sees all.
 Payloads, headers, dedup ids and errors are NULL without the privilege pop or
   pg_read_all_data.';
@@ -353,7 +354,7 @@ AS 'MODULE_PATHNAME', 'queue_fail' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_fail(bigint, uuid[], text, text) IS
 'Answers a failed job as a handler would: the SQLSTATE of its error selects a retry, an
   uncounted retry after a conflict, or a dead letter (QL005).
-A full queue (53400), a lost lease (QL001) and a held job (QL004) never cost an attempt.
+Pass the error''s text as the reason, by which a push that qlog has refused is known.
 Returns the number of messages, or 0 if the lease is gone.
 Errors: 22023 (not an SQLSTATE), and those of queue_nack and queue_reject.';
 

@@ -67,6 +67,9 @@ typedef struct QcUnsettledItem
 /* The messages are deleted, but keep their dedup ids. No lease has this id either. */
 #define QC_ITEM_KEEPS_IDS (UINT64_MAX - 1)
 
+/* The messages become dead letters, so they count neither as deleted nor as acknowledged. */
+#define QC_ITEM_DEAD (UINT64_MAX - 2)
+
 _Static_assert(sizeof(QcUnsettledItem) <= QC_BYTES_PENDING, "an item may be of the class PENDING");
 
 /* The item of a delete or a reschedule has the class of ranges, because it gives its memory to one when it is settled. */

@@ -575,6 +575,11 @@ call_refuse_reschedule(const QlogCall *call)
 					(errcode(ERRCODE_OBJECT_IN_USE),
 					 errmsg("a handler cannot reschedule its own message"),
 					 errhint("Push a new message with a delay instead.")));
+		if (request != NULL && request->dies)
+			ereport(ERROR,
+					(errcode(ERRCODE_OBJECT_IN_USE),
+					 errmsg("a handler cannot make a dead letter of its own message with an UPDATE"),
+					 errhint("Raise SQLSTATE QL005 instead.")));
 	}
 }
 

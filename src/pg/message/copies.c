@@ -406,6 +406,8 @@ qlog_copies_may_move(uint64 id)
 QlogFate
 qlog_copy_fate(uint64 queue, const uint8 *id, const QlogLocation *loc, const QlogHolder *holder, uint32 before, int64 *due)
 {
+	const QlogFinish *request;
+
 	if (holder->lease != 0 && qlog_stage_is_done(holder->lease, loc->partition, loc->position))
 	{
 		const QlogDone *reject = qlog_stage_find_reject(holder->lease, loc->partition, loc->position);
@@ -417,8 +419,11 @@ qlog_copy_fate(uint64 queue, const uint8 *id, const QlogLocation *loc, const Qlo
 	}
 	if (holder->state == QLOG_STATE_DEAD)
 		return qlog_stage_is_taken(loc->partition, loc->position) ? QLOG_ENDED : QLOG_UNTOUCHED;
-	if (before == 0 || !qlog_stage_finished(queue, id, loc->partition, loc->position, holder->group, before, due))
+	if (before == 0 || (request = qlog_stage_find_finish_before(queue, id, loc->partition, loc->position, holder->group, before)) == NULL)
 		return QLOG_UNTOUCHED;
+	*due = request->due;
+	if (request->dies)
+		return QLOG_KILLED;
 	return *due == QLOG_DELETE ? QLOG_ENDED : QLOG_RESCHEDULED;
 }
 

@@ -134,6 +134,7 @@ typedef enum QlogFate
 	QLOG_UNTOUCHED,
 	QLOG_RESCHEDULED,
 	QLOG_REJECTED,				/* it becomes a dead letter */
+	QLOG_KILLED,				/* the same by an UPDATE, which keeps its last error */
 	QLOG_ENDED					/* it is acknowledged, deleted, or rejected without a letter */
 } QlogFate;
 

@@ -32,6 +32,9 @@ extern int64 qlog_finish_due(TimestampTz at);
  */
 extern bool qlog_finish_locked(const QlogQueue *queue, QlogName queue_name, QlogCopy *copy, uint64 group, int64 due, CommandId command);
 
+/* The same for making a dead letter of a copy that is none yet, in one group (finish_dead.h). */
+extern bool qlog_finish_as_dead(const QlogQueue *queue, QlogName queue_name, const QlogCopy *copy, uint64 group, CommandId command);
+
 /*
  * At PRE_COMMIT, if the request takes a message of an ordered partition from its lease, lock the lease's later
  * messages there and reschedule them to now. Otherwise their consumer would finish them first.

@@ -10,6 +10,7 @@
 #include "executor/spi.h"
 #include "nodes/makefuncs.h"
 #include "optimizer/appendinfo.h"
+#include "utils/builtins.h"
 #include "utils/datum.h"
 #include "utils/hsearch.h"
 #include "utils/lsyscache.h"
@@ -361,11 +362,21 @@ change_delete(EState *estate, ResultRelInfo *result, TupleTableSlot *slot, Tuple
 	return deleted ? slot : NULL;
 }
 
-/* Return the number of the time column if the UPDATE changes it, or else 0. Raises 0A000 if it changes any other. */
-static AttrNumber
-change_find_new_time(const QlogTableKind *kind, TupleTableSlot *old, TupleTableSlot *new)
+/* Does an UPDATE ask for a dead letter with this new value of a column? */
+static bool
+change_is_to_dead(const QlogTableKind *kind, TupleTableSlot *new, int i)
 {
-	AttrNumber	time = InvalidAttrNumber;
+	Form_pg_attribute column = TupleDescAttr(new->tts_tupleDescriptor, i);
+
+	return kind->state_column != NULL && strcmp(NameStr(column->attname), kind->state_column) == 0 && column->atttypid == TEXTOID &&
+		!new->tts_isnull[i] && strcmp(TextDatumGetCString(new->tts_values[i]), "dead") == 0;
+}
+
+/* Return the number of the column that the UPDATE changes, or else 0. Raises 0A000 unless it sets only the time, or only the state 'dead'. */
+static AttrNumber
+change_find_column(const QlogTableKind *kind, TupleTableSlot *old, TupleTableSlot *new)
+{
+	AttrNumber	changed = InvalidAttrNumber;
 
 	slot_getallattrs(old);
 	slot_getallattrs(new);
@@ -376,14 +387,17 @@ change_find_new_time(const QlogTableKind *kind, TupleTableSlot *old, TupleTableS
 		if (column->attisdropped || (old->tts_isnull[i] && new->tts_isnull[i]) ||
 			(!old->tts_isnull[i] && !new->tts_isnull[i] && datum_image_eq(old->tts_values[i], new->tts_values[i], column->attbyval, column->attlen)))
 			continue;
-		if (strcmp(NameStr(column->attname), kind->time_column) != 0)
+		if (changed != InvalidAttrNumber || (strcmp(NameStr(column->attname), kind->time_column) != 0 && !change_is_to_dead(kind, new, i)))
 			ereport(ERROR,
 					(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 					 errmsg("cannot update column \"%s\" of a message", NameStr(column->attname)),
-					 errhint("Only %s can be changed. Delete the message and push another in one transaction.", kind->time_column)));
-		time = (AttrNumber) (i + 1);
+					 kind->state_column == NULL ?
+					 errhint("Only %s can be changed. Delete the message and push another in one transaction.", kind->time_column) :
+					 errhint("Either change %s, or set %s to 'dead'. For anything else, delete the message and push another in one transaction.",
+							 kind->time_column, kind->state_column)));
+		changed = (AttrNumber) (i + 1);
 	}
-	return time;
+	return changed;
 }
 
 /* Is the row one that this UPDATE has left as it was? With `add` it becomes one. No request remembers these. */
@@ -450,6 +464,22 @@ change_reschedule(Target *target, TupleTableSlot *old, int64 due, TupleTableSlot
 	return true;
 }
 
+/* Stage that a row becomes a dead letter. `shown` is as above. */
+static bool
+change_kill(Target *target, TupleTableSlot *shown)
+{
+	const QlogTargets *of = target->of;
+	QlogHorizon horizon = of->horizon;
+	const QlogBacklogRow *row;
+
+	if (!qlog_finish_as_dead(&of->queue->queue, of->queue->name, &target->copy, target->ref.group, of->estate->es_output_cid))
+		return false;
+	horizon.nfinishes = qlog_stage_finishes();
+	if (shown != NULL && (row = change_read_target(target, horizon)) != NULL)
+		change_store_target(target, row, shown);
+	return true;
+}
+
 static TupleTableSlot *
 change_update(EState *estate, ResultRelInfo *result, TupleTableSlot *slot, TupleTableSlot *planned)
 {
@@ -462,18 +492,23 @@ change_update(EState *estate, ResultRelInfo *result, TupleTableSlot *slot, Tuple
 
 	if (updated)
 	{
-		AttrNumber	time;
+		const QlogTableKind *kind = target.of->kind;
+		AttrNumber	column;
 
 		if (present != planned)
 		{
 			slot = ExecGetUpdateNewTuple(result, present, old);
 			ExecMaterializeSlot(slot);
 		}
-		time = change_find_new_time(target.of->kind, old, slot);
-		updated = !change_was_kept(&target, time == InvalidAttrNumber) &&
-			(time == InvalidAttrNumber ||
-			 change_reschedule(&target, old, target.of->kind->due((NullableDatum) {slot->tts_values[time - 1], slot->tts_isnull[time - 1]}),
-							   shows ? slot : NULL));
+		column = change_find_column(kind, old, slot);
+		updated = !change_was_kept(&target, column == InvalidAttrNumber);
+		if (updated && column != InvalidAttrNumber)
+		{
+			NullableDatum value = {slot->tts_values[column - 1], slot->tts_isnull[column - 1]};
+
+			updated = change_is_to_dead(kind, slot, column - 1) ? change_kill(&target, shows ? slot : NULL) :
+				change_reschedule(&target, old, kind->due(value), shows ? slot : NULL);
+		}
 	}
 	MemoryContextSwitchTo(caller);
 	return updated ? slot : NULL;

@@ -21,6 +21,7 @@ typedef struct QlogTableKind
 {
 	uint32		states;			/* of its rows */
 	const char *time_column;	/* the one that an UPDATE may change */
+	const char *state_column;	/* the one that it may set to 'dead' instead, or NULL */
 	bool		one_group;		/* it hides other groups, so it changes a delayed or uncommitted
 								 * message for all */
 

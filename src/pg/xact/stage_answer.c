@@ -5,6 +5,7 @@
  * Each answer is an effect for the log, and a note by which later calls of the transaction know of
  * it.
  */
+#include "pg/xact/stage_finish.h"
 #include "pg/xact/stage_int.h"
 
 #include "access/xact.h"

@@ -132,6 +132,7 @@ qlog_stage_finish(const QlogFinish *request)
 	chain = chains_insert(chains, nchained + 1, &found);
 	qlog_stage.finishes[nchained].previous = found ? chain->newest : 0;
 	chain->newest = qlog_stage.nfinishes = ++nchained;
+	qlog_stage.kills |= request->dies;
 }
 
 /* Return the request with this index + 1, or the one before it if a rollback has cut it off. */
@@ -172,8 +173,8 @@ qlog_stage_reads(uint64 queue, const uint8 *id)
 	return n;
 }
 
-static const QlogFinish *
-stage_search_finish(uint64 queue, const uint8 *id, uint64 partition, uint64 position, uint64 group, uint32 before)
+const QlogFinish *
+qlog_stage_find_finish_before(uint64 queue, const uint8 *id, uint64 partition, uint64 position, uint64 group, uint32 before)
 {
 	for (const QlogFinish *request = qlog_stage_newest_finish(queue, id); request != NULL;
 		 request = stage_finish_at(request->previous))
@@ -190,17 +191,7 @@ stage_search_finish(uint64 queue, const uint8 *id, uint64 partition, uint64 posi
 const QlogFinish *
 qlog_stage_find_finish(uint64 queue, const uint8 *id, uint64 partition, uint64 position, uint64 group)
 {
-	return stage_search_finish(queue, id, partition, position, group, qlog_stage.nfinishes);
-}
-
-bool
-qlog_stage_finished(uint64 queue, const uint8 *id, uint64 partition, uint64 position, uint64 group, uint32 before, int64 *due)
-{
-	const QlogFinish *request = stage_search_finish(queue, id, partition, position, group, before);
-
-	if (request != NULL)
-		*due = request->due;
-	return request != NULL;
+	return qlog_stage_find_finish_before(queue, id, partition, position, group, qlog_stage.nfinishes);
 }
 
 /* Return the request that an entry of `places` names, or NULL if its index is unused or belongs to another request now. */
@@ -349,7 +340,7 @@ qlog_stage_overrides_reject(const QlogDone *done, uint32 before)
 	qc_reader_init(&r, staged->op.frames, staged->op.frames_len);
 	if (qc_frame_get(&r, &message, NULL) != QC_OK)
 		return false;
-	request = stage_search_finish(staged->queue, message.id, done->partition, done->first, staged->op.dead.group, before);
+	request = qlog_stage_find_finish_before(staged->queue, message.id, done->partition, done->first, staged->op.dead.group, before);
 	return request != NULL && request - qlog_stage.finishes >= done->nfinishes;
 }
 

@@ -31,6 +31,7 @@ typedef struct QlogFinish
 	bool		frees_flight:1; /* a withdrawal whose delete frees more memory than its range takes */
 	bool		unlocked:1;		/* the memory had no room for a lock (pg/message/cancel_overflow.h) */
 	bool		keeps_id:1;		/* a group has finished the message, so a delete frees no dedup id */
+	bool		dies:1;			/* a delete that leaves a dead letter (pg/message/finish_dead.h) */
 	bool		traced;
 	bool		withdraws;		/* the message is finished and not locked; only its dedup id is
 								 * freed */
@@ -48,9 +49,9 @@ extern void qlog_stage_finish(const QlogFinish *request);
 extern const QlogFinish *qlog_stage_find_finish(uint64 queue, const uint8 *id, uint64 partition, uint64 position,
 												uint64 group);
 
-/* Is there such a request among the first `before`? If so, *due is set. A statement thus ignores its own. */
-extern bool qlog_stage_finished(uint64 queue, const uint8 *id, uint64 partition, uint64 position, uint64 group,
-								uint32 before, int64 *due);
+/* The same among the first `before` requests. A statement thus ignores its own. */
+extern const QlogFinish *qlog_stage_find_finish_before(uint64 queue, const uint8 *id, uint64 partition, uint64 position, uint64 group,
+													   uint32 before);
 
 /*
  * Find the request for a committed message by its place alone. This needs qlog_stage_index_places
@@ -85,6 +86,9 @@ extern bool qlog_stage_deletes(uint64 queue, const uint8 *id);
  * replaced. Only the number of the hashes is right.
  */
 extern QcOp qlog_stage_read_kept(uint32 number);
+
+/* Stage the operation that copies a message into a side queue of dead letters. */
+extern void qlog_stage_letter(const QcDead *dead, const QlogTarget *side, const QcMessage *message);
 
 /* Stage the removal of one dead letter. */
 extern void qlog_stage_purge_letter(uint64 side, uint64 position);

@@ -27,7 +27,4 @@ typedef struct QlogTakenNode
  */
 extern void qlog_stage_charge(uint64 bytes);
 
-/* Stage the operation that copies a message into a side queue of dead letters. */
-extern void qlog_stage_letter(const QcDead *dead, const QlogTarget *side, const QcMessage *message);
-
 #endif							/* QLOG_XACT_STAGE_INT_H */

@@ -1,0 +1,103 @@
+/*
+ * finish_dead.c
+ *		Checking the requests that make dead letters, and staging their letters (finish_dead.h).
+ */
+#include "pg/message/finish_dead.h"
+
+#include "miscadmin.h"
+#include "utils/builtins.h"
+
+#include "pg/catalog/partition.h"
+#include "pg/message/dead_letter.h"
+#include "pg/shared/shmem.h"
+
+void
+qlog_finish_dead_check(const QlogQueue *queue, QlogName name, const QlogCopy *copy, uint64 group)
+{
+	const char *detail;
+	const char *hint;
+
+	if (copy->loc.partition == 0)
+	{
+		detail = "The transaction that has pushed it has not committed yet.";
+		hint = "Commit the push first, or delete the message.";
+	}
+	else if (copy->side == QC_SIDE_DELAY)
+	{
+		detail = "A delayed message has not entered its partition yet.";
+		hint = "Delete the message, or set its visible_at to now() and commit that first.";
+	}
+	else if (group == QC_NO_GROUP)
+	{
+		detail = "A dead letter belongs to a consumer group, and the queue has none.";
+		hint = "Delete the message instead.";
+	}
+	else if (queue->options.value[QC_OPT_DEAD_LETTERS] == 0)
+	{
+		detail = "Its queue keeps no dead letters.";
+		hint = psprintf("Delete the message, or first call queue_set(%s, 'dead_letters', 'on').", quote_literal_cstr(pnstrdup(name.text, name.len)));
+	}
+	else
+		return;
+	ereport(ERROR,
+			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			 errmsg("cannot make a dead letter of this message"),
+			 errdetail_internal("%s", detail),
+			 errhint("%s", hint)));
+}
+
+/* Copy the name of a partition that has a locked message. Takes the state lock, shared. */
+static QlogName
+dead_partition_name(uint64 id, char name[QLOG_NAME_MAX])
+{
+	const QcPartition *partition;
+	uint16		len = 0;
+
+	qlog_lock_state_shared();
+	if ((partition = qc_resident_by_id(qlog_state, id)) != NULL)
+	{
+		len = partition->name_len;
+		memcpy(name, qc_name_at(qlog_state, partition->name), len);
+	}
+	qlog_unlock_state();
+	return (QlogName) {name, len};
+}
+
+void
+qlog_finish_dead_stage(const QlogQueue *queue, QlogName name, const QlogFinish *request)
+{
+	QlogTarget	side = {.queue = queue->id, .log = queue->log, .level = qlog_queue_level(queue)};
+	QcDead		dead = {.group = QC_NO_GROUP, .partition = request->partition, .position = request->position, .cause = QC_DEAD_REJECTED};
+	QcStr		reason = {0};
+	const QlogHolder *holder;
+	QlogCopy	copy;
+	QcMessage	message;
+	int64		created_at;
+	int64		due;
+	char		partition[QLOG_NAME_MAX];
+
+	Assert(request->dies);
+	if (qlog_stage_find_finish(queue->id, request->id, request->partition, request->position, request->group) != request)
+		return;
+	qlog_copy_init(&copy, queue->id, request->partition, request->position, request->id);
+
+	/*
+	 * The group may have been dropped, and a replaced message ends with its lease although it is
+	 * locked.
+	 */
+	if (!qlog_copy_look(&copy) || (holder = qlog_copy_holder(&copy, request->group)) == NULL ||
+		!qlog_dead_side(MyDatabaseId, queue->id, name, request->group, true, &side.partition))
+		return;
+	if (qlog_copy_fate(queue->id, request->id, &copy.loc, holder, qlog_stage_finishes(), &due) == QLOG_ENDED)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("cannot make a dead letter of a message that the transaction also acknowledges"),
+				 errhint("A job gives up with queue_reject(), with Reject in a runner, or with SQLSTATE QL005 in a handler.")));
+	dead.attempt = holder->attempt;
+	dead.side = side.partition;
+	if (holder->failure.cause != 0)
+		reason = qlog_failure_text(holder->failure);
+	qlog_fetch(&copy.loc, &message, &created_at);
+	qlog_dead_frame(&message, &dead, dead_partition_name(request->partition, partition), reason);
+	qlog_stage_letter(&dead, &side, &message);
+}

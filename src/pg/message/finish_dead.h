@@ -1,0 +1,20 @@
+/*
+ * finish_dead.h
+ *		Making a dead letter of a message without its lease, by an UPDATE of its state (doc/protocol.md, C17).
+ *
+ * The request is a delete for one group (finish.h). PRE_COMMIT adds a copy of the message to that group's dead letters.
+ * No lock may be held.
+ */
+#ifndef QLOG_MESSAGE_FINISH_DEAD_H
+#define QLOG_MESSAGE_FINISH_DEAD_H
+
+#include "pg/message/copies.h"
+#include "pg/xact/stage_finish.h"
+
+/* Raise an error unless the group could keep this locked copy as a dead letter. */
+extern void qlog_finish_dead_check(const QlogQueue *queue, QlogName name, const QlogCopy *copy, uint64 group);
+
+/* At PRE_COMMIT, stage the letter of a request that makes one, unless a later request has overridden it. */
+extern void qlog_finish_dead_stage(const QlogQueue *queue, QlogName name, const QlogFinish *request);
+
+#endif							/* QLOG_MESSAGE_FINISH_DEAD_H */
