@@ -28,7 +28,7 @@ is($node->sql("select queue_back_off($lease, null, '1 h', 'HTTP 503')"), 20, 'a 
 $node->sql(q{select count(queue_push('calls', to_json(n))) from generate_series(21, 50) n});
 
 subtest 'what a DBA sees' => sub {
-	is($node->sql("set role watcher; $findings"), 'warning behind, warning long_back_off', 'the findings');
+	is($node->sql("set role watcher; $findings"), 'warning behind, warning keeps_failing, warning long_back_off', 'the findings');
 	is( $node->sql(
 			q{set role watcher; select reason, blocked_until - now() between '1 min' and '5 min'
 			from qlog_blocked_partitions}),
@@ -44,7 +44,7 @@ subtest 'what a DBA sees' => sub {
 
 subtest 'a standby' => sub {
 	QlogLine::same($standby, $node, 'it follows');
-	like($standby->sql($findings), qr/^(warning behind, )?warning long_back_off$/, 'it knows the outage');
+	like($standby->sql($findings), qr/^(warning behind, )?warning keeps_failing, warning long_back_off$/, 'it knows the outage');
 	unlike($standby->sql(q{select string_agg(hint, ' ') from qlog_health(idle => '0 s', behind => '0 s')}),
 		qr/queue_pause|add consumers/, 'and gives no wrong advice');
 };
