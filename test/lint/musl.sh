@@ -30,9 +30,9 @@ check() {
   fi
 }
 
-check 'the core and qlog_dump compile' -std=c11 src/core/*/*.c src/store/*.c src/bin/*.c
+check 'the core and qlog_dump compile' -std=c2x src/core/*/*.c src/store/*.c src/bin/*.c
 if [ "${1:-}" = all ]; then
-  check 'the extension compiles' -std=gnu11 -D_GNU_SOURCE '-DQLOG_VERSION="0"' -isystem "$("${PG_CONFIG:-pg_config}" --includedir-server)" src/pg/*/*.c
+  check 'the extension compiles' -std=gnu2x -D_GNU_SOURCE '-DQLOG_VERSION="0"' -isystem "$("${PG_CONFIG:-pg_config}" --includedir-server)" src/pg/*/*.c
 fi
 echo "1..$number"
 exit "$failed"

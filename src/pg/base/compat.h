@@ -353,4 +353,11 @@ qlog_all_settings(int *count)
 #endif
 #define QLOG_PLAN_HAS_TARGETS(plan) (QLOG_PLAN_NEXT_TARGET(plan, -1) >= 0)
 
+/* Version 15 declares the callback of a walk over a tree with an empty list of parameters, which in C23 means that it has none. */
+#if PG_VERSION_NUM >= 160000
+#define QLOG_WALKER(function) (function)
+#else
+#define QLOG_WALKER(function) ((bool (*) (void)) (pg_funcptr_t) (function))
+#endif
+
 #endif							/* QLOG_BASE_COMPAT_H */

@@ -92,7 +92,7 @@ trust_finds_foreign_code(Node *node, void *context)
 	 */
 	if (!IsA(node, List) && !QLOG_MAY_SET_ROLE(qlog_owner_of(TypeRelationId, exprType(node)), owner))
 		return true;
-	return expression_tree_walker(node, trust_finds_foreign_code, context);
+	return expression_tree_walker(node, QLOG_WALKER(trust_finds_foreign_code), context);
 }
 
 /* Is it safe to evaluate this condition, in that it runs no code of an untrusted role? */
@@ -208,7 +208,7 @@ trust_finds_danger(Node *node, void *context)
 		if (!type_is_enum(exprType(node)) && trust_is_foreign(TypeRelationId, exprType(node), *(Oid *) context))
 			return true;
 	}
-	return expression_tree_walker(node, trust_finds_danger, context);
+	return expression_tree_walker(node, QLOG_WALKER(trust_finds_danger), context);
 }
 
 const char *

@@ -3,7 +3,6 @@
  *		Searching a plan for scans, and for functions that may scan (plan_reads.h).
  */
 #include "pg/message/plan_reads.h"
-#include "pg/base/view_node.h"
 
 #include "access/htup_details.h"
 #include "access/table.h"
@@ -17,6 +16,9 @@
 #include "utils/fmgroids.h"
 #include "utils/rel.h"
 #include "utils/syscache.h"
+
+#include "pg/base/compat.h"
+#include "pg/base/view_node.h"
 
 /* What a search needs to know of the statement. */
 typedef struct Search
@@ -93,7 +95,7 @@ reads_in_expression(Node *node, void *context)
 	 */
 	if ((IsA(node, FuncExpr) || !search->is_built_in) && check_functions_in_node(node, reads_in_function, NULL))
 		return true;
-	return expression_tree_walker(node, reads_in_expression, context);
+	return expression_tree_walker(node, QLOG_WALKER(reads_in_expression), context);
 }
 
 /* Most columns of a pop's statement are plain ones, which need no walk. */

@@ -145,14 +145,13 @@ static void
 run_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree, ProcessUtilityContext context,
 				 ParamListInfo params, QueryEnvironment *environment, DestReceiver *receiver, QueryCompletion *completion)
 {
-	ProcessUtility_hook_type next = previous_utility != NULL ? previous_utility : standard_ProcessUtility;
-	const CopyStmt *copy = IsA(planned->utilityStmt, CopyStmt) ? (const CopyStmt *) planned->utilityStmt : NULL;
-	bool		refreshed_before = refreshes;
+	const CopyStmt *volatile copy = IsA(planned->utilityStmt, CopyStmt) ? (const CopyStmt *) planned->utilityStmt : NULL;
+	volatile bool refreshed_before = refreshes;
 
 	refreshes = refreshed_before || IsA(planned->utilityStmt, RefreshMatViewStmt);
 	PG_TRY();
 	{
-		next(planned, text, read_only_tree, context, params, environment, receiver, completion);
+		(previous_utility != NULL ? previous_utility : standard_ProcessUtility) (planned, text, read_only_tree, context, params, environment, receiver, completion);
 	}
 	PG_FINALLY();
 	{
