@@ -26,7 +26,7 @@ jobs:
       QLOG_NEED_HISTORY: 1
       QLOG_NO_SKIPS: 1
     steps:
-      - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git make
+      - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git libatomic1 make
       # The archives of older releases come from the history.
       - uses: actions/checkout@v7
         with:
@@ -34,6 +34,9 @@ jobs:
           persist-credentials: false
       # The runner's user owns the checkout, and the container's is root.
       - run: git config --global --add safe.directory "$PWD"
+      - uses: actions/setup-node@v7
+        with:
+          node-version: 26
       - run: make test
       # The fast lint, and the tests with a server once more, with the debug checks and all clusters of the last release.
       - run: make test DEPS=quick TESTS='quick lint regress isolation tap'

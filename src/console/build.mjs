@@ -6,7 +6,7 @@ import { build } from 'esbuild';
 rmSync('dist', { recursive: true, force: true });
 const common = { bundle: true, metafile: true, legalComments: 'none', logLevel: 'warning' };
 const [server, page] = await Promise.all([
-  build({ ...common, entryPoints: ['server/main.ts'], outfile: 'dist/qlog-console.cjs', platform: 'node', target: 'node18', external: ['pg-native'] }),
+  build({ ...common, entryPoints: ['server/main.ts'], outfile: 'dist/qlog-console.cjs', platform: 'node', target: 'node26', external: ['pg-native'] }),
   build({
     ...common, entryPoints: ['page/main.tsx', 'page/icon.svg'], outdir: 'dist/page', entryNames: '[name]-[hash]', loader: { '.svg': 'copy' },
     format: 'esm', target: 'es2022', minify: true,

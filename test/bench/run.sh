@@ -10,7 +10,7 @@
 # with python3-celery and python3-redis.  The environment variables, with their defaults:
 #   QLOG_PGMQ_SQL      the path of pgmq.sql
 #   QLOG_PGQUE_SQL     the path of PgQue's sql/pgque.sql
-#   QLOG_NODE          the program Node.js (node); pg-boss takes part from Node.js 22 on
+#   QLOG_NODE          the program Node.js (node)
 #   QLOG_BROKERS       for the cases "brokers" and "producers", a PATH with nats-server 2.10 or later, rabbitmq-server,
 #                      epmd and redis-server (get_brokers.sh fetches them)
 #   MINUTES            the limit of the whole run (100)
@@ -50,7 +50,7 @@ if [[ $cases == *overhead* || $cases == *costs* || $cases == *ceilings* ]]; then
 fi
 
 if [[ $cases == *worker* ]]; then
-  command -v npm >/dev/null || ../lib/deps.sh only npm || exit 1
+  ../lib/node.sh || exit 1
   npm install --silent --no-audit --ignore-scripts --install-links --prefix "$private" \
     pg@8 graphile-worker@0.17.3 bullmq@6.9.0 pg-boss@12.40.0 ioredis@5 "$top/src/clients/node" || exit 1
   [[ $cases != *steps* ]] || npm install --silent --no-audit --ignore-scripts --install-links --prefix "$private" @dbos-inc/dbos-sdk@5.3.0 || exit 1
@@ -58,13 +58,13 @@ if [[ $cases == *worker* ]]; then
 fi
 
 if [[ $cases != *worker* && ($cases == *calls* || $cases == *single_pushes* || $cases == *bulk* || $cases == *gaps*) ]]; then
-  command -v npm >/dev/null || ../lib/deps.sh only npm || exit 1
+  ../lib/node.sh || exit 1
   npm install --silent --no-audit --ignore-scripts --install-links --prefix "$private" pg@8 "$top/src/clients/node" && chmod -R a+rX "$private" || exit 1
 fi
 
 if [[ $cases == *brokers* || $cases == *producers* ]]; then
   [ -n "${QLOG_BROKERS:-}" ] || ./get_brokers.sh "$private/brokers" || exit 1
-  command -v npm >/dev/null || ../lib/deps.sh only npm || exit 1
+  ../lib/node.sh || exit 1
   npm install --silent --no-audit --ignore-scripts --install-links --prefix "$private" \
     pg@8 nats@2 amqplib@0.10 ioredis@5 "$top/src/clients/node" && chmod -R a+rX "$private" || exit 1
 fi
@@ -72,7 +72,7 @@ fi
 if [[ " $cases " = *" console "* ]]; then
   ../lib/deps.sh only chromium-headless-shell && make -s -C "$top" console-package && tar -xzf "$top/build/qlog-console.tgz" -C "$private" &&
     install -m 644 console.js "$private/" &&
-    npm install --silent --no-audit --ignore-scripts --prefix "$private" playwright-core@1.58 && chmod -R a+rX "$private/node_modules" || exit 1
+    npm install --silent --no-audit --ignore-scripts --prefix "$private" playwright-core@1.66 && chmod -R a+rX "$private/node_modules" || exit 1
 fi
 
 # install_build [VARIABLE]

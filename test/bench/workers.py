@@ -109,8 +109,7 @@ def node_version() -> str:
 
 def compare(name: str, job: str, handlers: int, guesses: dict[str, int], **options: int) -> None:
     """Take turns among the systems that are to be had. The size of each backlog follows from a guess of the rate."""
-    missing = {"bullmq": not has_redis(), "celery": not (has_redis() and find_spec("celery") and find_spec("redis")),
-               "pg-boss": "pg-boss" in guesses and int(node_version().split(".")[0]) < 22}
+    missing = {"bullmq": not has_redis(), "celery": not (has_redis() and find_spec("celery") and find_spec("redis"))}
     in_turns(name, {system: partial(rate, name, system, job, handlers, (SECS + 2) * guess, **options)
                     for system, guess in guesses.items() if not missing.get(system)})
     print("  connections to PostgreSQL:", RESULTS[f"{name}, connections"], flush=True)

@@ -52,7 +52,7 @@ as_user() {
     dir=$2
     shift 2
   fi
-  local run=(env -i PATH="${pg_bindir:+$pg_bindir:}/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin"
+  local run=(env -i PATH="${pg_bindir:+$pg_bindir:}$private/bin:/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin"
     HOME="$private" TMPDIR="$private" "${clean_env[@]}" "$@")
   if [ "$EUID" -eq 0 ] && [ -z "${stay_root:-}" ]; then
     (cd "$dir" && exec setpriv --reuid "$test_user" --regid "$test_group" --init-groups -- "${run[@]}")

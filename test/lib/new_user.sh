@@ -148,13 +148,13 @@ step_python() {
   echo "${#ways[@]} passed, 0 failed"
 }
 
-# Debian has no pnpm, and its npm is too old for the git URL.
+# Node.js comes without pnpm.
 step_node() {
   local page=doc/howto/node.md commands ways way
   make_origin
   export npm_config_yes=true
   commands=$(block $page 'Use qlog from Node.js' sh && block doc/reference/node.md Install sh)
-  mapfile -t ways < <(grep -E '^p?npm ' <<<"$commands" | sed 's/^pnpm/npx pnpm@10/; /git+/s/^npm/npx npm@11/')
+  mapfile -t ways < <(grep -E '^p?npm ' <<<"$commands" | sed 's/^pnpm/npx pnpm@12/')
   for way in "${ways[@]}"; do
     try_client $page js mjs node "$(grep -vE '^p?npm ' <<<"$commands")"$'\n'"$way"
     node_modules/.bin/qlog-worker --help >/dev/null

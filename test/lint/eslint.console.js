@@ -4,6 +4,6 @@
 module.exports = [
   require('@eslint/js').configs.recommended,
   ...require('typescript-eslint').configs.recommended,
-  require('eslint-plugin-react-hooks').configs['recommended-latest'],
+  require('eslint-plugin-react-hooks').configs.flat.recommended,
   { rules: { '@typescript-eslint/explicit-module-boundary-types': 'error' } },
 ];

@@ -21,7 +21,7 @@ run_ruff() {
 }
 
 run_prettier() {
-  command -v npm >/dev/null || test/lib/deps.sh only npm || return
+  test/lib/node.sh || return
   [ -x "$tools/node_modules/.bin/prettier" ] ||
     npm install --silent --no-audit --ignore-scripts --prefix "$tools" "prettier@$prettier_version" || return
   "$tools/node_modules/.bin/prettier" --log-level warn "${prettier_mode[@]}" 'src/clients/node/**/*.{js,cjs,mjs,ts,mts}'

@@ -1,7 +1,7 @@
 # With the manual's settings, real schema tools do the same in a database with qlog, installed as the README shows, as in one without.
 # Needs: ruby-activerecord ruby-pg ruby-database-cleaner
 # Needs from conda-forge: python=3.13 alembic=1.18.4 sqlalchemy=2.1.4 django=6.0.3 psycopg=3.2.3
-# Needs from npm: pg@8 drizzle-kit@0.31 drizzle-orm@0.44 typeorm@0.3 reflect-metadata
+# Needs from npm: pg@8 drizzle-kit@0.31.11 drizzle-orm@0.45.4 typeorm@1.1.4 reflect-metadata
 
 use strict;
 use warnings;

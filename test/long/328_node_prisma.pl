@@ -1,6 +1,6 @@
 # A push of the Node.js package in a transaction of Prisma, and pushes with the oldest driver. Prisma's tools are large.
 # Needs: pgbouncer
-# Needs from npm: pg@8 pg-oldest@npm:pg@8.8.0 drizzle-orm@0.45.4 kysely@0.28.21 prisma@7.10.1 @prisma/client@7.10.1 @prisma/adapter-pg@7.10.1
+# Needs from npm: pg@8 pg-oldest@npm:pg@8.8.0 drizzle-orm@0.45.4 kysely@0.29.10 prisma@7.10.1 @prisma/client@7.10.1 @prisma/adapter-pg@7.10.1
 
 use strict;
 use warnings;

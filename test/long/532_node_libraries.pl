@@ -1,8 +1,8 @@
 # The Node.js package with the oldest and the newest ORMs that the manual names, long jobs with the oldest pg, and OpenTelemetry. 327_node_examples and 328_node_prisma have the other versions.
 # Needs: pgbouncer
-# Needs from npm: pg@8 drizzle-orm-oldest@npm:drizzle-orm@0.34.1 knex-oldest@npm:knex@2.0.0 kysely-oldest@npm:kysely@0.26.3 typeorm@0.3.31
-# Needs from npm: drizzle-orm-newest@npm:drizzle-orm@1.0.0-rc.6 knex@3.3.0 kysely-newest@npm:kysely@0.29.10 typeorm-newest@npm:typeorm@1.1.4
-# Needs from npm: @prisma/orm-postgres@8.0.1 @opentelemetry/instrumentation-pg@0.79.1 pg-oldest@npm:pg@8.8.0
+# Needs from npm: pg@8 drizzle-orm-oldest@npm:drizzle-orm@0.34.1 knex-oldest@npm:knex@2.0.0 kysely-oldest@npm:kysely@0.26.3 typeorm-oldest@npm:typeorm@0.3.31
+# Needs from npm: drizzle-orm-newest@npm:drizzle-orm@1.0.0-rc.6 knex@3.3.0 kysely@0.29.10 typeorm@1.1.4
+# Needs from npm: @prisma/orm-postgres@8.0.1 @opentelemetry/instrumentation-pg@0.80.0 pg-oldest@npm:pg@8.8.0
 # Needs from npm: postgres-oldest@npm:postgres@3.0.0 sequelize-oldest@npm:sequelize@6.1.0
 
 use strict;

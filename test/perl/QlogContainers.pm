@@ -77,6 +77,7 @@ sub set_up
 			'--aptopt=APT::Install-Recommends "false"', 'sid', "$context/new.tar", $mirror);
 		rename "$context/new.tar", "$context/debian.tar" or die $!;
 	}
+	output_of('sh', '-c', '"$0" >"$1"', "$source/test/lib/pack_node.sh", "$context/node.tar");
 	output_of(qw(install -m 755), "$source/test/containers/entrypoint.sh", $context);
 	output_of(qw(install -m 644 /etc/ssl/certs/ca-certificates.crt), "$context/certificates.crt");
 	output_of(@buildah, 'build', @build_flags, '-f', "$source/test/containers/Containerfile", '--target', $_, '-t', "localhost/base-$_", $context)

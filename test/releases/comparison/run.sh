@@ -60,12 +60,12 @@ main() {
   [ "$old_commit $new_commit" != "$(commit_of "$last") tree" ] || options=(--accepted "accepted/$last.txt")
 
   test/lib/deps.sh build python3 python3-psycopg
-  command -v npm >/dev/null || test/lib/deps.sh only npm
+  test/lib/node.sh
   private_dir comparison
   [ -z "${TEST_KEEP:-}" ] || { trap - EXIT && echo "kept: $private"; }
   install_side old "$old_commit"
   install_side new "$new_commit"
-  npm install --silent --no-audit --ignore-scripts --prefix "$private" pg@8 lossless-json@4.3.3
+  npm install --silent --no-audit --ignore-scripts --prefix "$private" pg@8 lossless-json@4.3.4
   cp -r "$here" "$private/comparison"
   chmod -R a+rX "$private"
 

@@ -8,7 +8,7 @@ use warnings;
 use QlogPackages;
 use Test::More;
 
-# 318_quick_packages runs the main file directly.
+# quick_node runs the main file directly.
 local $QlogPackages::usual_run = 'pooled';
 suites_ok(node_test([], 'producer.test.js'));
 

@@ -1,7 +1,7 @@
 # Both packages install as their pages say, from a built package and from a git URL. Each installation runs a worker through a kill
 # of the server and a failover, with the extension off the search path.
 # Needs: git python3-psycopg python3-pip python3-setuptools python3-wheel
-# Needs from npm: pg@8 npm@11
+# Needs from npm: pg@8 npm@12
 
 use strict;
 use warnings;
@@ -33,7 +33,7 @@ shell('python3 -m pip wheel --no-build-isolation -w dist qlog/src/clients/python
 my $libraries = (run_command([ 'node', '-p', 'require.resolve("pg/package.json")' ]))[0] =~ s{/pg/package\.json$}{}r;
 shell("tar -czf lossless-json.tgz -C '$libraries' lossless-json");
 
-# The system's npm may be too old for a path in a git URL.
+# The newest npm allows less by default than the one that comes with Node.js.
 my $npm = (run_command([ 'node', '-p', 'require.resolve("npm/package.json")' ]))[0] =~ s{package\.json$}{bin/npm-cli.js}r;
 my ($page) = page_blocks('doc/reference/node.md', 'sh');
 my ($git_source) = $page->{code} =~ /^npm install pg ("git.*)/m or die 'the page has no git URL';

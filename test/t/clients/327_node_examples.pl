@@ -1,5 +1,5 @@
 # The pages of the Node.js package, its work with real ORMs, and its workers in odd databases.
-# Needs from npm: pg@8 knex@3.3.0 drizzle-orm@0.45.4 kysely@0.28.21 typeorm@0.3.31
+# Needs from npm: pg@8 knex@3.3.0 drizzle-orm@0.45.4 kysely@0.29.10 typeorm@1.1.4
 
 use strict;
 use warnings;

@@ -1,6 +1,6 @@
 # The Node.js package under an application's tools: the options and drivers of ORMs, a bundler, npm, and fake timers.
-# Needs from npm: pg@8 knex@3.3.0 drizzle-orm@0.45.4 kysely@0.28.21 postgres@4.4.0
-# Needs from npm: esbuild@0.28.2 vitest@3.2.7 jest@29.7.0 @sinonjs/fake-timers@15.5.0
+# Needs from npm: pg@8 knex@3.3.0 drizzle-orm@0.45.4 kysely@0.29.10 postgres@4.4.0
+# Needs from npm: esbuild@0.28.2 vitest@5.1.2 jest@30.5.2 @sinonjs/fake-timers@16.0.1
 
 use strict;
 use warnings;

@@ -1,6 +1,6 @@
 # Long jobs in the Node.js package: handlers without a transaction, cancels, and connections that the server ends.
 # Needs: pgbouncer
-# Needs from npm: pg@8 knex@3.3.0 drizzle-orm@0.45.4 kysely@0.28.21
+# Needs from npm: pg@8 knex@3.3.0 drizzle-orm@0.45.4 kysely@0.29.10
 
 use strict;
 use warnings;

@@ -1,6 +1,6 @@
 # The example application of the Node.js package, from the installed package: its own tests, and then its shop and worker with traces.
 # The same installation runs the typed queue of doc/howto/workers.md.
-# Needs from npm: pg@8 @opentelemetry/instrumentation-pg@0.79.1 @opentelemetry/sdk-trace@3.1.2 @opentelemetry/context-async-hooks@3.1.2 @opentelemetry/core@3.1.2
+# Needs from npm: pg@8 @opentelemetry/instrumentation-pg@0.80.0 @opentelemetry/sdk-trace@3.2.0 @opentelemetry/context-async-hooks@3.2.0 @opentelemetry/core@3.2.0
 
 use strict;
 use warnings;

@@ -1,6 +1,6 @@
 # The Node.js package: the mark of a job's transaction, the fallback without it, and two jobs that share a write.
 # Needs: pgbouncer
-# Needs from npm: pg@8 knex@3.3.0 drizzle-orm@0.45.4 kysely@0.28.21
+# Needs from npm: pg@8 knex@3.3.0 drizzle-orm@0.45.4 kysely@0.29.10
 
 use strict;
 use warnings;

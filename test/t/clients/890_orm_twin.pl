@@ -1,6 +1,6 @@
 # 329_worker_twin.pl, with handlers that write through each ORM, directly and behind PgBouncer.
 # Needs: python3-psycopg python3-psycopg2 python3-sqlalchemy python3-greenlet python3-asyncpg python3-django pgbouncer
-# Needs from npm: pg@8 knex@3.3.0 drizzle-orm@0.45.4 kysely@0.28.21
+# Needs from npm: pg@8 knex@3.3.0 drizzle-orm@0.45.4 kysely@0.29.10
 # Only in a full run: it repeats 329_worker_twin with other libraries.
 
 use strict;

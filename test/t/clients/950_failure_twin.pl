@@ -4,7 +4,7 @@
 # A job is a list of actions: sql, add (through the model), look (stores what the model has), fail (in so many attempts), step (whose failure
 # is caught), library (commits each statement on the driver's connection) and prepared. QLOG_CASES selects libraries and routes.
 # Needs: python3-psycopg python3-psycopg2 python3-sqlalchemy python3-greenlet python3-asyncpg python3-django pgbouncer
-# Needs from npm: pg@8 knex@3.3.0 drizzle-orm@0.45.4 kysely@0.28.21
+# Needs from npm: pg@8 knex@3.3.0 drizzle-orm@0.45.4 kysely@0.29.10
 
 use strict;
 use warnings;

@@ -1,6 +1,6 @@
 # The Node.js package with the real pg-native. It is installed under another name, so that TypeORM finds it only here.
 # Needs: g++ libpq-dev
-# Needs from npm: pg@8 typeorm@0.3.31 postgres@4.4.0 pg-native-source@npm:pg-native@3.9.1
+# Needs from npm: pg@8 typeorm@1.1.4 postgres@4.4.0 pg-native-source@npm:pg-native@3.9.1
 
 use strict;
 use warnings;
@@ -23,7 +23,10 @@ local $ENV{NODE_PATH} = "$modules:$installed";
 {
 	# With nodedir, the build takes the installed headers of Node.js, and downloads nothing.
 	local @ENV{qw(HOME npm_config_nodedir CXXFLAGS)} = ($home, dirname(dirname(from_node('process.execPath'))), '-O0');
-	local $ENV{PATH} = "/usr/bin:$ENV{PATH}";    # The pg_config of the test's own PostgreSQL knows no headers.
+
+	# The pg_config of the test's own PostgreSQL knows no headers.
+	symlink '/usr/bin/pg_config', "$home/pg_config" or die $!;
+	local $ENV{PATH} = "$home:$ENV{PATH}";
 	system_or_bail(qw(npm rebuild libpq --no-update-notifier --prefix), $home);
 }
 direct_suite_ok(node_test([], 'large/native.test.js'));

@@ -1,6 +1,6 @@
 # What the console shows, in Chromium: each view, a poison message from its error to its row, markup in every text, and the keyboard.
 # Needs: chromium-headless-shell
-# Needs from npm: pg@8 playwright-core@1.58
+# Needs from npm: pg@8 playwright-core@1.66
 # Needs the console
 
 use strict;

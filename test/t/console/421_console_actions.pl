@@ -1,6 +1,6 @@
 # Each action of the console, in Chromium. The extension is in a schema whose name needs quotes.
 # Needs: chromium-headless-shell
-# Needs from npm: pg@8 playwright-core@1.58
+# Needs from npm: pg@8 playwright-core@1.66
 # Needs the console
 
 use strict;

@@ -1,6 +1,6 @@
 # What the console refuses, and what it says on bad days, in Chromium.
 # Needs: chromium-headless-shell
-# Needs from npm: pg@8 playwright-core@1.58
+# Needs from npm: pg@8 playwright-core@1.66
 # Needs the console
 
 use strict;

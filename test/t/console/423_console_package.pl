@@ -1,6 +1,6 @@
 # The console installs as its page says, from a packed file and from a git URL, and runs without the source. Its command line.
 # Needs: git systemd
-# Needs from npm: npm@11
+# Needs from npm: npm@12
 # Needs the console
 
 use strict;
@@ -30,7 +30,7 @@ sub shell { return system_or_bail('sh', '-ec', "cd '$dir'; $_[0]"); }
 shell("mkdir -p qlog/src qlog/build; cp -r '$inputs/console-cache' cache; cp -r '$inputs/console' qlog/src");
 shell("cd qlog; git init -q; git add .; git commit -qm source; cp '$inputs/qlog-console.tgz' build");
 
-# The system's npm may be too old for a path in a git URL.
+# The newest npm allows less by default than the one that comes with Node.js.
 my $npm = (run_command([ 'node', '-p', 'require.resolve("npm/package.json")' ]))[0] =~ s{package\.json$}{bin/npm-cli.js}r;
 my @installs = map { $_->{code} =~ /^npm (install .*)/mg } page_blocks('doc/operations/console.md', 'sh');
 

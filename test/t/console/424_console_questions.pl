@@ -1,6 +1,6 @@
 # The console on a bad day, in Chromium: true figures, finding a job, workers, flows, stopping work, and the log of actions.
 # Needs: chromium-headless-shell
-# Needs from npm: pg@8 playwright-core@1.58
+# Needs from npm: pg@8 playwright-core@1.66
 # Needs the console
 
 use strict;

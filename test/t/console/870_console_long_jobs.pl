@@ -1,6 +1,6 @@
 # Long jobs in the console, in Chromium: their list, their time lines, the locks that block them, flows, and buttons without effect.
 # Needs: chromium-headless-shell
-# Needs from npm: pg@8 playwright-core@1.58
+# Needs from npm: pg@8 playwright-core@1.66
 # Needs the console
 
 use strict;

@@ -1,6 +1,6 @@
 # Handlers and schedules in the console, in Chromium: dead, held and forgotten ones among healthy ones, also with older extensions.
 # Needs: chromium-headless-shell
-# Needs from npm: pg@8 playwright-core@1.58
+# Needs from npm: pg@8 playwright-core@1.66
 # Needs the console
 
 use strict;

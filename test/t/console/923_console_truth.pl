@@ -1,6 +1,6 @@
 # The console, in Chromium, does not flatter: cancelled ticks, failing handlers, who runs a job, and the buttons of dialogs.
 # Needs: chromium-headless-shell
-# Needs from npm: pg@8 playwright-core@1.58
+# Needs from npm: pg@8 playwright-core@1.66
 # Needs the console
 
 use strict;

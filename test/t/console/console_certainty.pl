@@ -1,6 +1,6 @@
 # The console's pages, in Chromium, show no more certainty than they have, and each long list can be paged.
 # Needs: chromium-headless-shell
-# Needs from npm: pg@8 playwright-core@1.58
+# Needs from npm: pg@8 playwright-core@1.66
 # Needs the console
 
 use strict;

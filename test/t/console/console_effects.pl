@@ -1,6 +1,6 @@
 # What each action of the console does to flows, long jobs, ordered keys, leases, a ttl and several groups, in Chromium.
 # Needs: chromium-headless-shell
-# Needs from npm: pg@8 playwright-core@1.58
+# Needs from npm: pg@8 playwright-core@1.66
 # Needs the console
 
 use strict;

@@ -1,6 +1,6 @@
 # Failures across queues, the search by payload, and what the console tells of runners, in Chromium.
 # Needs: chromium-headless-shell
-# Needs from npm: pg@8 playwright-core@1.58
+# Needs from npm: pg@8 playwright-core@1.66
 # Needs the console
 
 use strict;

@@ -1,7 +1,7 @@
 # The console with the day of a large application, in Chromium: 300 queues, and no temporary file.
 # A full run has 50,000 dead letters and 250,000 finished jobs. QLOG_SCREENSHOTS names a directory for pictures.
 # Needs: chromium-headless-shell
-# Needs from npm: pg@8 playwright-core@1.58
+# Needs from npm: pg@8 playwright-core@1.66
 # Needs the console
 
 use strict;

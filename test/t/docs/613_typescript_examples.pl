@@ -1,6 +1,6 @@
 # Each JavaScript example of the manual and the READMEs compiles as strict TypeScript, with the types of the Node.js package.
-# Needs from npm: pg@8 typescript@5.9.3 @types/pg@8.23.1 @types/node@18 knex@3.3.0 drizzle-orm@0.45.4
-# Needs from npm: @opentelemetry/sdk-trace@3.1.2 @opentelemetry/context-async-hooks@3.1.2 @opentelemetry/core@3.1.2
+# Needs from npm: pg@8 typescript@7.1.2 @types/pg@8.23.1 @types/node@26 knex@3.3.0 drizzle-orm@0.45.4
+# Needs from npm: @opentelemetry/sdk-trace@3.2.0 @opentelemetry/context-async-hooks@3.2.0 @opentelemetry/core@3.2.0
 
 use strict;
 use warnings;
@@ -31,8 +31,8 @@ append_to_file("$dir/application.d.mts", q{
 });
 append_to_file("$dir/wrong.mts", q{import { push } from 'qlog-pg'; await push('no client', 'queue', 1);});
 
-my ($tsc) = run_command([ 'node', '-p', 'require.resolve("typescript/bin/tsc")' ]);
-IPC::Run::run([ 'node', $tsc, qw(--strict --noEmit --skipLibCheck --module node16 --target es2022 --types node), glob "$dir/*.*ts" ],
+my $tsc = (run_command([ 'node', '-p', 'require.resolve("typescript/package.json")' ]))[0] =~ s{package\.json$}{bin/tsc}r;
+IPC::Run::run([ 'node', $tsc, qw(--strict --noEmit --skipLibCheck --module nodenext --target esnext --types node), glob "$dir/*.*ts" ],
 	'<', \undef, '&>', \my $errors, init => sub { chdir $dir });
 
 is(join('', $errors =~ /^example$_\.mts.*\n/mg), '', "$examples[$_]{place} compiles") foreach 0 .. $#examples;

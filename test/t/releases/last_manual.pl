@@ -2,7 +2,7 @@
 # An example may fail only if test/releases/manual/exceptions.txt names its row under "Before you upgrade" in the changelog.
 # Needs the last release's manual
 # Needs: python3-psycopg python3-psycopg2 python3-sqlalchemy python3-django python3-celery tzdata
-# Needs from npm: pg@8 lossless-json@4.3.3 knex@3.3.0 drizzle-orm@0.45.4
+# Needs from npm: pg@8 lossless-json@4.3.4 knex@3.3.0 drizzle-orm@0.45.4
 # Needs from conda-forge: python=3.12 psycopg=3.3.3 django=6.0.3
 #
 # Each page gets a new database for each language, installed as that release's README says. test/releases/manual/readers.pl has what a page

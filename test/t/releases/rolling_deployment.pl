@@ -5,7 +5,7 @@
 # Needs: postgresql-VERSION-plproxy python3-psycopg python3-celery
 # Needs: default-jdk-headless libpostgresql-jdbc-java libhikaricp-java libslf4j-java golang-go golang-github-lib-pq-dev php-cli php-pgsql
 # Needs: ruby ruby-pg ruby-railties ruby-activerecord ruby-activejob ruby-actionmailer
-# Needs from npm: pg@8 lossless-json@4.3.3
+# Needs from npm: pg@8 lossless-json@4.3.4
 #
 # The applications are in test/releases/rolling. In each round, they begin work of every kind, and leave it running, waiting, paused or dead.
 # Then the server changes, and they finish that work. Each job writes a row into the table "done".

@@ -1,5 +1,4 @@
-// What the manual says to pass for the libraries that need no code in the package. slonik and
-// MikroORM 7 need a newer Node.js.
+// What the manual says to pass for the libraries that need no code in the package.
 'use strict';
 
 const assert = require('node:assert/strict');

@@ -6,8 +6,8 @@ const Module = require('node:module');
 
 const { require: load } = Module.prototype;
 const ALIASED = {
-  oldest: /^(drizzle-orm|knex|kysely|sequelize)(?=\/|$)/,
-  newest: /^(drizzle-orm|kysely|typeorm)(?=\/|$)/,
+  oldest: /^(drizzle-orm|knex|kysely|sequelize|typeorm)(?=\/|$)/,
+  newest: /^(drizzle-orm)(?=\/|$)/,
 }[process.env.QLOG_VERSIONS];
 
 Module.prototype.require = function requireAlias(name) {
