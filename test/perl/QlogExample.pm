@@ -14,8 +14,10 @@
 #   idle    in Go and Ruby, leaves its transaction idle until the server ends the session
 #   partly  in Ruby, writes further rows in blocks that it rolls back
 #   nested  in Ruby, survives one deadlock in a nested transaction; in PHP, fails after a savepoint named "job"
+#   wrap    wraps an error of the insert in one that does not repeat its text
 #
 # A trigger logs each run of a job, keeps the job in its statement while the table "held" lists it, and raises planned conflicts.
+# It also pushes to the queue "onward", if that exists.
 
 package QlogExample;
 
@@ -38,7 +40,12 @@ my %file = (java => 'Worker.java', go => 'worker.go', ruby => 'worker.rb', php =
 # Each of these goes before the example's handler, which is renamed to "insert".
 my %wrapper = (java => <<'JAVA', go => <<'GO', ruby => <<'RUBY', php => <<'PHP');
 static void handle(Connection db, Job job) throws Exception {
-    insert(db, job);
+    try {
+        insert(db, job);
+    } catch (SQLException error) {
+        if (job.payload().contains("wrap")) throw new RuntimeException("no payment", error);
+        throw error;
+    }
     if (job.payload().contains("crash")) Runtime.getRuntime().halt(9);
     if (job.payload().contains("commit")) db.commit();
     if (job.payload().contains("undo")) db.rollback();
@@ -57,9 +64,16 @@ static void handle(Connection db, Job job) throws Exception {
     }
 }
 JAVA
+type wrapper struct{ error }
+
+func (wrapper) Error() string   { return "no payment" }
+func (w wrapper) Unwrap() error { return w.error }
+
 func handle(ctx context.Context, tx *sql.Tx, j job) error {
 	err := insert(ctx, tx, j)
 	switch payload := string(j.payload); {
+	case strings.Contains(payload, "wrap") && err != nil:
+		return wrapper{err}
 	case strings.Contains(payload, "crash"):
 		os.Exit(9)
 	case strings.Contains(payload, "idle"):
@@ -128,11 +142,17 @@ def handle(job)
   query('SET LOCAL statement_timeout = 1000; SELECT pg_sleep(600)') if job.payload.include?('expire')
   raise Never, "never \0\xff" if job.payload.include?('reject')
   (sleep rescue nil) while job.payload.include?('hang')
+rescue ActiveRecord::StatementInvalid
+  job.payload.include?('wrap') ? raise('no payment') : raise
 end
 RUBY
 function handle(PDO $db, object $job): void
 {
-    insert($db, $job);
+    try {
+        insert($db, $job);
+    } catch (PDOException $error) {
+        throw str_contains($job->payload, 'wrap') ? new RuntimeException('no payment', previous: $error) : $error;
+    }
     if (str_contains($job->payload, 'crash')) posix_kill(getmypid(), SIGKILL);
     if (str_contains($job->payload, 'commit')) $db->exec('COMMIT');
     if (str_contains($job->payload, 'undo')) {
@@ -168,6 +188,7 @@ my $triggers = q{
 		if exists (select from conflicting where id = new.id and (times is null or nextval('conflicts') <= times)) then
 			raise serialization_failure using message = 'planned conflict';
 		end if;
+		perform queue_push(queue, '1') from qlog_queues where queue = 'onward';
 		return new;
 	end $$;
 	create trigger interfere before insert on payment for each row execute function interfere()};

@@ -19,8 +19,10 @@ import (
 	"github.com/lib/pq"
 )
 
-// queue_fail retries class 40 without costing an attempt, unless it happens again and again.
+// A lost connection is not the job's fault. queue_fail takes this SQLSTATE for a conflict.
 const interrupted = "40003"
+
+var errStopped = errors.New("the worker was stopped")
 
 var (
 	queue       = setting("QUEUE", "payments")
@@ -95,7 +97,9 @@ func lostConnection(j job, elapsed time.Duration, err error) error {
 // run has the job in another goroutine, so that this one can renew its lease, or give it up.
 func run(j job) error {
 	db, err := pool.Conn(giveUp)
-	if err != nil {
+	if errors.Is(err, context.Canceled) {
+		return errStopped
+	} else if err != nil {
 		return &pq.Error{Code: interrupted, Message: err.Error()}
 	}
 	defer db.Close()
@@ -115,7 +119,7 @@ func run(j job) error {
 		case <-deadline:
 			return &pq.Error{Code: "57014", Message: "the job timed out"}
 		case <-giveUp.Done():
-			return &pq.Error{Code: interrupted, Message: "the worker was stopped"}
+			return errStopped
 		case <-time.After(time.Second):
 			gone = insist("SELECT 1 WHERE queue_renew($1) IS NULL", []any{j.lease}, new(int))
 		}
@@ -129,8 +133,11 @@ func step() {
 	var j job
 	if !insist(pop, []any{queue}, &j.lease, &j.id, &j.payload, &j.schema, &j.server) {
 		insist("CALL queue_wait($1, '2 s')", []any{queue})
-	} else if failure := run(j); failure != nil {
-		reason := strings.ToValidUTF8(strings.ReplaceAll(failure.Error(), "\x00", ""), "?")
+	} else if failure := run(j); errors.Is(failure, errStopped) {
+		log.Printf("job %s is given back: %s", j.id, failure)
+		insist("SELECT queue_release($1)", []any{j.lease}, new(int))
+	} else if failure != nil {
+		reason := strings.ToValidUTF8(strings.ReplaceAll(describe(failure), "\x00", ""), "?")
 		log.Printf("job %s failed: %s", j.id, reason)
 		values := []any{j.lease, sqlstate(failure), reason}
 		insist("SELECT queue_fail($1, NULL, $2, $3)", values, new(int))
@@ -161,6 +168,15 @@ func sqlstate(err error) string {
 		return string(server.Code)
 	}
 	return ""
+}
+
+// describe keeps the server's text even if a wrapper hides it, because queue_fail goes by it too.
+func describe(err error) string {
+	var server *pq.Error
+	if errors.As(err, &server) && !strings.Contains(err.Error(), server.Message) {
+		return err.Error() + ": " + server.Message
+	}
+	return err.Error()
 }
 
 func setting(name, fallback string) string {

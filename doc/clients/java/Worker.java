@@ -13,13 +13,16 @@ public class Worker {
     static final String QUEUE = ENV.getOrDefault("QUEUE", "payments");
     static final int JOB_TIMEOUT = Integer.parseInt(ENV.getOrDefault("JOB_TIMEOUT", "300"));
     static final int STOP_TIMEOUT = Integer.parseInt(ENV.getOrDefault("STOP_TIMEOUT", "20"));
-    // queue_fail retries class 40 without costing an attempt, unless it happens again and again.
+    // A lost connection is not the job's fault. queue_fail takes this SQLSTATE for a conflict.
     static final String INTERRUPTED = "40003";
     static final HikariDataSource POOL = new HikariDataSource();
     static volatile Instant stopBy;
 
     // The schema is that of qlog, in case the handler changes the search path.
     record Job(long lease, String id, String payload, String schema) {}
+
+    @SuppressWarnings("serial")
+    static class Stopped extends Exception {}
 
     // Does the work, which commits together with the ack. It must not commit or roll back.
     static void handle(Connection db, Job job) throws Exception {
@@ -54,7 +57,7 @@ public class Worker {
         try {
             for (thread.join(1000); thread.isAlive(); thread.join(1000)) {
                 if (isPast(deadline)) throw new SQLException("the job timed out", "57014");
-                if (isPast(stopBy)) throw new SQLException("the worker was stopped", INTERRUPTED);
+                if (isPast(stopBy)) throw new Stopped();
                 var gone = insist("SELECT 1 WHERE queue_renew(?) IS NULL", job.lease());
                 if (!gone.isEmpty()) throw new SQLException("the lease is gone", "QL001");
             }
@@ -78,10 +81,12 @@ public class Worker {
         Job job = new Job(Long.parseLong(row.get(0)), row.get(1), row.get(2), row.get(3));
         try (Connection db = POOL.getConnection()) { // Closing it rolls a failed job back.
             run(db, job);
+        } catch (Stopped stopped) {
+            System.err.println("job " + job.id() + " is given back: the worker was stopped");
+            insist("SELECT queue_release(?)", job.lease());
         } catch (SQLException | ExecutionException failure) {
-            // A lost connection is not the job's fault.
             String state = sqlstate(failure).replaceAll("08...|57P0.", INTERRUPTED);
-            String reason = String.valueOf(failure.getMessage()).replace("\0", "");
+            String reason = describe(failure).replace("\0", "");
             System.err.println("job " + job.id() + " failed: " + reason);
             insist("SELECT queue_fail(?, NULL, ?, ?)", job.lease(), state, reason);
         }
@@ -121,6 +126,15 @@ public class Worker {
         String state = error instanceof SQLException e ? e.getSQLState() : null;
         if (state != null && state.matches("[0-9A-Z]{5}")) return state;
         return error.getCause() == null ? "" : sqlstate(error.getCause());
+    }
+
+    // A wrapper may hide the server's text, by which queue_fail goes too.
+    static String describe(Throwable error) {
+        String text = String.valueOf(error.getMessage());
+        for (Throwable cause = error.getCause(); cause != null; cause = cause.getCause()) {
+            if (!text.contains(String.valueOf(cause.getMessage()))) text += ": " + cause;
+        }
+        return text;
     }
 
     static boolean isPast(Instant time) {

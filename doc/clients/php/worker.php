@@ -9,8 +9,9 @@ declare(strict_types=1);
 define('QUEUE', getenv('QUEUE') ?: 'payments');
 define('JOB_TIMEOUT', (int) (getenv('JOB_TIMEOUT') ?: 300));
 define('STOP_TIMEOUT', (int) (getenv('STOP_TIMEOUT') ?: 20));
-// queue_fail retries class 40 without costing an attempt, unless it happens again and again.
+// A lost worker may not be the job's fault. queue_fail takes this SQLSTATE for a conflict.
 const INTERRUPTED = '40003';
+const STOPPED = 'stopped'; // This takes the place of an SQLSTATE.
 const WAS_LOST = "SELECT 1 FROM qlog_messages
     WHERE queue = ? AND consumer_group = '' AND message_id = ?
     AND last_error IN ('its session or statement was ended', 'lost in a crash')";
@@ -51,13 +52,25 @@ function run(PDO $db, object $job): void
 
 function fail(PDO $db, object $job, Throwable $failure): void
 {
-    $code = $failure instanceof PDOException ? (string) ($failure->errorInfo[0] ?? '') : '';
+    $cause = cause($failure);
+    $code = $cause instanceof PDOException ? (string) ($cause->errorInfo[0] ?? '') : '';
     $sqlstate = preg_match('/\A[0-9A-Z]{5}\z/', $code) ? $code : null;
-    // The server accepts only valid UTF-8.
-    $reason = json_decode(json_encode($failure->getMessage(), JSON_INVALID_UTF8_SUBSTITUTE));
-    error_log("job $job->id failed: $reason");
+    // queue_fail goes by the server's text too. It accepts only valid UTF-8.
+    $text = implode(': ', array_unique([$failure->getMessage(), $cause->getMessage()]));
+    $reason = json_decode(json_encode($text, JSON_INVALID_UTF8_SUBSTITUTE));
+    error_log("job $job->id " . ($code === STOPPED ? 'is given back' : 'failed') . ": $reason");
     $db->exec('ROLLBACK TO qlog_worker');
-    query($db, 'SELECT queue_fail(?, NULL, ?, ?)', $job->lease, $sqlstate, $reason);
+    if ($code === STOPPED) {
+        query($db, 'SELECT queue_release(?)', $job->lease);
+    } else {
+        query($db, 'SELECT queue_fail(?, NULL, ?, ?)', $job->lease, $sqlstate, $reason);
+    }
+}
+
+// A handler may wrap the exception that decides what becomes of its job.
+function cause(Throwable $error): Throwable
+{
+    return $error instanceof PDOException || !$error->getPrevious() ? $error : cause($error->getPrevious());
 }
 
 function step(PDO $db): void
@@ -126,7 +139,7 @@ foreach ([SIGTERM, SIGINT] as $signal) {
 pcntl_signal(SIGALRM, function () use (&$running, &$stopping): void {
     if ($running) {
         throw $stopping
-            ? failure(INTERRUPTED, 'the worker was stopped')
+            ? failure(STOPPED, 'the worker was stopped')
             : failure('57014', 'the job timed out');
     }
 });

@@ -29,7 +29,7 @@ class Worker
   QUEUE = ENV.fetch('QUEUE', 'payments')
   JOB_TIMEOUT = Integer(ENV.fetch('JOB_TIMEOUT', '300'))
   STOP_TIMEOUT = Integer(ENV.fetch('STOP_TIMEOUT', '20'))
-  # queue_fail retries class 40 without costing an attempt, unless it happens again and again.
+  # A lost connection is not the job's fault. queue_fail takes this SQLSTATE for a conflict.
   INTERRUPTED = '40003'
   POP = "SELECT lease_id, message_id, payload::text, extnamespace::regnamespace::text,
            pg_postmaster_start_time()::text FROM queue_pop(?), pg_extension WHERE extname = 'qlog'"
@@ -43,6 +43,7 @@ class Worker
   Job = Struct.new(:lease, :id, :payload, :schema, :server_start, :began,
                    :connection, :transaction, :acked)
   Failure = Struct.new(:sqlstate, :reason)
+  STOPPED = Failure.new(nil, 'the worker was stopped')
 
   # Does the work, which commits together with the ack. It must not commit or roll back.
   def handle(job)
@@ -62,8 +63,17 @@ class Worker
 
     job = Job.new(*row, now)
     failure = run(job)
-    return unless failure
+    return give_back(job) if failure.equal?(STOPPED)
 
+    report(job, failure) if failure
+  end
+
+  def give_back(job)
+    warn "job #{job.id} is given back: #{STOPPED.reason}"
+    insist('SELECT queue_release(?)', job.lease)
+  end
+
+  def report(job, failure)
     reason = failure.reason.dup.force_encoding('UTF-8').scrub.delete("\0")
     warn "job #{job.id} failed: #{reason}"
     insist('SELECT queue_fail(?, NULL, ?, ?)', job.lease, failure.sqlstate, reason)
@@ -74,7 +84,7 @@ class Worker
     thread = Thread.new { attempt(job) }
     until thread.join(1)
       return Failure.new('57014', 'the job timed out') if past?(job.began + JOB_TIMEOUT)
-      return Failure.new(INTERRUPTED, 'the worker was stopped') if past?(@stop_by)
+      return STOPPED if past?(@stop_by)
       return Failure.new('QL001', 'the lease is gone') if lease_gone?(job)
     end
     blame(job, thread.value)
@@ -109,7 +119,7 @@ class Worker
     committed = commit(db) { transact(job) }
     Failure.new(nil, 'the handler rolled back') unless committed
   rescue Exception => e # rubocop:disable Lint/RescueException
-    Failure.new(lost?(db, e) ? INTERRUPTED : sqlstate(e), "#{e.class}: #{e.message}")
+    Failure.new(lost?(db, e) ? INTERRUPTED : sqlstate(e), describe(e))
   ensure
     db&.disconnect! unless committed # A killed thread may leave its transaction open.
     ActiveRecord::Base.connection_pool.release_connection
@@ -167,6 +177,13 @@ class Worker
     return error.result&.error_field(PG::PG_DIAG_SQLSTATE) if error.is_a?(PG::Error)
 
     error.try(:sqlstate).to_s[/\A[0-9A-Z]{5}\z/] || (sqlstate(error.cause) if error.cause)
+  end
+
+  # A wrapper may hide the server's text, by which queue_fail goes too.
+  def describe(error)
+    text = "#{error.class}: #{error.message}".b
+    server = Enumerator.produce(error, &:cause).take_while(&:itself).grep(PG::Error).first
+    server && !text.include?(server.message.b) ? "#{text}: #{server.message.b}" : text
   end
 
   def now = Process.clock_gettime(Process::CLOCK_MONOTONIC)

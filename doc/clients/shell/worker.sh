@@ -67,7 +67,9 @@ process() {
   [ "$status" -eq 0 ] || return
 
   # The ack comes first, because the statements may give up rights. If they roll it back, the lease is still there.
-  sql -v payload="$payload" <<<"BEGIN; SELECT :qlog.queue_ack(:lease, :'ids', strict => true); $(<"$work")
+  # A notice would be taken for the error that follows it, so the server sends none.
+  sql -v payload="$payload" <<<"BEGIN; SET LOCAL client_min_messages = error;
+    SELECT :qlog.queue_ack(:lease, :'ids', strict => true); $(<"$work")
     ; COMMIT; DISCARD ALL; SELECT :qlog.queue_renew(:lease) IS NULL" || return
   state='' error=$'the handler rolled its transaction back\n'
   [[ $rows == *t ]]
@@ -77,6 +79,11 @@ process() {
 give_back() {
   local reason
   printf 'message %s failed: %s' "$id" "$error" >&2
+  # A supervisor may send its signal to the handler too, so a failure without an SQLSTATE is then put down to the stop.
+  if [ -e "$dir/stop" ] && [ -z "$state" ]; then
+    sql <<<"SELECT :qlog.queue_release(:lease)"
+    return
+  fi
   # The way through UTF-16 drops whatever is not a whole, valid character.
   reason=$(head -c 1000 <<<"$error" | iconv -c -f UTF-8 -t UTF-16 2>/dev/null | iconv -f UTF-16 -t UTF-8)
   sql -v state="$state" -v reason="$reason" <<<"SELECT :qlog.queue_fail(:lease, NULL, :'state', :'reason')"

@@ -3,6 +3,7 @@
 # retry_limit is 0 unless a trouble raises it, so a good job that loses an attempt dies. QLOG_CASES selects troubles by name.
 # Needs: pgbouncer default-jdk-headless libpostgresql-jdbc-java libhikaricp-java libslf4j-java golang-go golang-github-lib-pq-dev
 # Needs: ruby ruby-activerecord ruby-pg php-cli php-pgsql
+# Needs a disk
 
 use strict;
 use warnings;
@@ -10,6 +11,7 @@ use warnings;
 use IPC::Run ();
 use PostgreSQL::Test::Utils;
 use QlogExample;
+use QlogFailures;
 use QlogNode;
 use Test::More;
 
@@ -286,6 +288,7 @@ trouble 'SIGTERM in a long job' => sub {
 	foreach my $worker (@all)
 	{
 		$worker->push_jobs('1:hang');
+		use_up_conflicts($worker, 'payments');
 		$worker->start(STOP_TIMEOUT => 1);
 	}
 	await_run($_, 1) foreach @all;
@@ -295,11 +298,42 @@ trouble 'SIGTERM in a long job' => sub {
 		my $name = $worker->name;
 
 		stops_ok($worker);
-		like($worker->value('select last_error from qlog_messages'), qr/the worker was stopped/, "$name: the job says why it is back");
-		$worker->value("call queue_wait('payments')");
+		like($worker->output, qr/is given back: the worker was stopped/, "$name: the worker says why the job is back");
 		is($worker->value("select attempt from queue_pop('payments', auto_ack => true)"), 1, "$name: it has lost no attempt");
 		ends_with($worker, [], []);
 	}
+};
+
+# Any error or conflict would make a dead letter of this job. Its pushes are refused for one cause after another.
+trouble 'pushes that qlog refuses for now' => sub {
+	my $all_run = sub { my ($sql) = @_; $_->value($sql) foreach @all };
+	my $all_wait_for = sub {
+		my ($cause) = @_;
+
+		foreach my $worker (@all)
+		{
+			my $state = "select state from qlog_messages where queue = 'payments' and (state = 'dead' or last_error ~ '$cause')";
+
+			$node->wait_until(sub { skip_waits($worker); $worker->value($state) }, $worker->name . " to meet: $cause");
+			isnt($worker->value(q{select state from qlog_messages}), 'dead', $worker->name . ": no attempt is lost to: $cause");
+		}
+	};
+
+	foreach my $worker (@all)
+	{
+		$worker->push_jobs('1:wrap');
+		use_up_conflicts($worker, 'payments');
+		$worker->value(q{set local role app; select queue_create('onward', '{"max_bytes": 0}')});
+		$worker->start;
+	}
+	$all_wait_for->('is full');
+	$all_run->(q{select queue_pause('onward', 'push'), queue_reset('onward', 'max_bytes')});
+	$all_wait_for->('is paused');
+	set_disk_mark($node, $php, 1);
+	$all_run->(q{select queue_resume('onward')});
+	$all_wait_for->('could not push to a queue');
+	set_disk_mark($node, $php, 100);
+	ends_with($_, [1], []) foreach @all;
 };
 
 trouble 'a deleted job' => sub {

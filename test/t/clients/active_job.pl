@@ -1,12 +1,14 @@
 # The adapter for Active Job in an application of Rails (QlogRails): its features, and the troubles of the example workers.
 # retry_limit is 0 unless a case raises it, so a good job that loses an attempt dies. Only a full run has the cases that start many workers.
 # Needs: pgbouncer ruby ruby-pg ruby-railties ruby-activerecord ruby-activejob ruby-actionmailer
+# Needs a disk
 
 use strict;
 use warnings;
 
 use IPC::Run ();
 use PostgreSQL::Test::Utils;
+use QlogFailures;
 use QlogNode;
 use QlogPage;
 use QlogRails;
@@ -18,6 +20,9 @@ my $app = QlogRails->new('app/jobs/script.rb' => <<~'JOB', 'app/mailers/greeting
 	class Script < ActiveJob::Base
 	  retry_on QlogAdapter::Interrupted, wait: 0 # as "retry_on Exception" would
 	  retry_on IOError, wait: 0, attempts: 3
+	  retry_on EncodingError, wait: 0, attempts: 1 do |job|
+	    job.note('exhausted')
+	  end
 	  discard_on KeyError
 	  try(:after_discard) { |job, error| job.note('discarded') if error.is_a?(QlogAdapter::Interrupted) }
 
@@ -158,6 +163,41 @@ case 'jobs that fail' => sub {
 	like(reason('d'), qr/^Exception: never .*script\.rb/s, 'a reason may have any bytes, and has the backtrace');
 	$db->value((page_blocks('doc/howto/ruby.md', 'sql'))[0]{code});
 	ends_with('a a b b b b c d d e e e f f', 'b d f');
+};
+
+# The job wraps the error in one for which retry_on has a single attempt. Any conflict would make a dead letter of it.
+case 'a push that qlog refuses for now uses up no attempts, not even those of retry_on' => sub {
+	my $waits_for = sub {
+		my $is_refused = "exists (select from qlog_messages where last_error ~ '$_[0]' or state = 'dead') or exists (select from notes where name = 'exhausted')";
+
+		$node->wait_until(sub { skip_waits($db); holds($is_refused) }, $_[0]);
+		ok(holds("count(*) = 1 from qlog_messages where state <> 'dead'"), "the job waits: $_[0]");
+	};
+
+	$db->value(q{select queue_create('active_job.onward', '{"max_bytes": 0}'), queue_create('unserved', '{"retry_limit": 0}')});
+	$db->value(q{select queue_push('unserved', json_build_object('job_class', 'Script', 'exception_executions', '{}'::json,
+		'arguments', array['a', $$begin; Script.set(queue: 'onward').perform_later('b'); rescue; raise EncodingError, 'no job'; end$$]))});
+	use_up_conflicts($db, 'unserved');
+	$db->value(q{select queue_rename('unserved', 'active_job.pushing')});
+	$waits_for->('is full');
+	$db->value(q{select queue_pause('active_job.onward', 'push'), queue_reset('active_job.onward', 'max_bytes')});
+	$waits_for->('is paused');
+	set_disk_mark($node, $db, 1);
+	$db->value(q{select queue_resume('active_job.onward')});
+	$waits_for->('could not push to a queue');
+	set_disk_mark($node, $db, 100);
+	await('count(*) = 0 from qlog_messages');
+	is($db->value(q{select string_agg(name, ' ') from notes where name <> 'a'}), 'b', 'the push succeeds in the end');
+};
+
+case 'temp_file_limit, which has the SQLSTATE of a full queue, does use them up' => sub {
+	my $spill = q{db.execute('SELECT spill()')};
+
+	$node->safe_psql('shop', q{create function spill() returns bigint language sql security definer set temp_file_limit = 0 set work_mem = 64
+		return (select count(*) from generate_series(1, 100000))});
+	job('a', "begin; $spill; rescue; raise EncodingError; end");
+	job('b', "begin; $spill; rescue; raise 'no sum'; end");
+	ends_with('a b exhausted', 'b');
 };
 
 case 'renewals while jobs have all connections of the pool, and a deleted job' => sub {
@@ -363,13 +403,15 @@ case 'for a suspect, the worker waits only once for the same long job' => sub {
 };
 
 case 'SIGTERM in a long job' => sub {
-	job('a', 'loop { suppress(Exception) { sleep } }');
+	$db->value(q{select queue_create('unserved', '{"retry_limit": 0}');
+		select queue_push('unserved', '{"job_class": "Script", "arguments": ["a", "loop { suppress(Exception) { sleep } }"]}')});
+	use_up_conflicts($db, 'unserved');
+	$db->value("select queue_rename('unserved', 'active_job.long')");
 	await('count(*) = 1 from notes');
 	stops_ok();
 	like($app->output, qr/killing the thread of job \S+, which loses its unsaved work/, 'the worker logs the kill');
-	like($db->value('select last_error from qlog_messages'), qr/the worker was stopped/, 'the job says why it is back');
-	$db->value("call queue_wait('active_job.default', '1 h')");
-	is($db->value("select attempt from queue_pop('active_job.default', auto_ack => true)"), 1, 'it has lost no attempt');
+	like($app->output, qr/is given back: the worker was stopped/, 'and why the job is back');
+	is($db->value("select attempt from queue_pop('active_job.long', auto_ack => true)"), 1, 'it has lost no attempt');
 };
 
 case 'PgBouncer in transaction mode, the order of QUEUES, and SIGTERM in a job that ends in time' => sub {
@@ -448,6 +490,21 @@ if ($ENV{QLOG_FULL})
 		stops_ok();
 	};
 }
+
+# Each delayed message takes memory, and the job pushes more of them than fit.
+case "a push that fails for qlog's lack of memory uses up no attempts either" => sub {
+	my $pushes = q{SELECT count(queue_push('active_job.onward', '1', delay => n * interval '1 h')) FROM generate_series(1, 1000000) n};
+
+	$node->append_conf('postgresql.conf', 'qlog.state_memory = 4MB');
+	$node->restart;
+	connect_as_app();
+	job('a', qq{begin; db.execute("$pushes"); rescue; raise EncodingError, 'no jobs'; end});
+	start(STOP_TIMEOUT => 3600);
+	$node->wait_until(sub { skip_waits($db); holds("count(*) > 1 from notes") || holds("count(*) > 0 from qlog_dead_letters") }, 'a second run');
+	stops_ok();
+	is($db->value(q{select string_agg(distinct name, ' ') from notes}), 'a', 'retry_on does not see the error');
+	like($db->value(q{select concat_ws(' ', state, last_error) from qlog_messages}), qr/^retrying .*could not push the message/s, 'the job waits');
+};
 $node->stop;
 
 done_testing();
