@@ -77,6 +77,10 @@ sub make_choices
 	# The last release knows no delete that keeps the dedup ids of finished messages, and reads it as any other.
 	$primary->safe_psql('postgres', qq{select queue_push('shared', '1', dedup_id => '$turn.' || n) from generate_series(1, 10) n;
 		select queue_pop('shared', 5, 'billing', auto_ack => true); delete from qlog_messages where queue = 'shared'});
+
+	# Nor does it know the UPDATE that makes a dead letter, and replays it as a delete and a new letter.
+	$primary->sql(q{select queue_push('shared', '2')});
+	$primary->sql(q{update qlog_messages set state = 'dead' where queue = 'shared'}) if !defined $primary->{_install_path};
 	is($primary->sql(q{select depth from qlog_stat_queues where queue = 'ids'}), 2000 * $turn, 'the earlier dedup ids are known');
 	return;
 }

@@ -13,6 +13,7 @@
  *	 sim_cluster_node.c		starts, crashes, checkpoints, folding and promotion
  *	 sim_cluster_log.c		how a primary logs an entry
  *	 sim_cluster_work.c		its transactions
+ *	 sim_cluster_commit.c	their commits
  *	 sim_cluster_async.c	asynchronous pushes before synchronous ones
  *	 sim_cluster_guard.c	its guards and checkpoints
  *	 sim_cluster_lock.c		locks on messages, and the checks of pops that meet them
@@ -249,6 +250,8 @@ extern bool work_log_effect(Node *node, QcEffectKind kind, const void *fixed);
 
 /* sim_cluster_work.c; the node must be open */
 extern void work_set_up(Node *node);
+extern QcQueue *work_any_queue(Node *node);
+extern void work_pop(Node *node, QcQueue *queue, const ClusterLocker *own);
 extern void work_commit_staged(Node *node);
 extern void work_push_alone(Node *node);
 extern void work_push_local(Node *node, bool joint, bool waits);
@@ -258,6 +261,15 @@ extern bool work_push_again(Node *node);
 extern bool work_push_and_die(Node *node);
 extern void work_step(Node *node);
 extern void work_quiesce(Node *node);
+
+/* sim_cluster_commit.c */
+extern void work_await(Node *node, ClusterTxn *txn);
+extern void work_insert_commit(Node *node, ClusterTxn *txn);
+extern void work_end(Node *node, ClusterTxn *txn, bool committed, bool waits);
+extern void work_finish(Node *node, ClusterTxn *txn, bool surely);
+extern void work_finish_slot(Node *node, uint64_t slot);
+extern void work_finish_all(Node *node);
+extern void work_end_all(Node *node);
 
 /* sim_cluster_async.c: after an asynchronous commit, before a synchronous one, and when that has returned */
 extern void async_note(Node *node, const ClusterTxn *txn);

@@ -20,126 +20,6 @@
 #include "core/state/travel.h"
 #include "staging.h"
 
-/* ---- commits ---- */
-
-/* Flush the WAL and wait for a synchronous standby. A primary that finds none promises nothing. */
-static void
-work_await(Node *node, ClusterTxn *txn)
-{
-	Cluster    *cluster = node->cluster;
-	uint64_t	first = sim_below(cluster->w, cluster->nnodes);
-
-	wal_flush(node, node->end);
-	txn->told = node_alive(node);
-	for (uint32_t i = 0; i < cluster->nnodes && txn->told && cluster->sync && node == cluster->leader && !txn->promised; i++)
-	{
-		Node	   *standby = &cluster->nodes[(first + i) % cluster->nnodes];
-
-		txn->promised = standby->standby && node_alive(standby) && !standby->cut_off && wal_stream(standby, node, node->end);
-	}
-	if (txn->promised)
-		cluster->promised = node->wal[node->end];
-}
-
-/* Insert the commit record of a transaction. */
-static void
-work_insert_commit(Node *node, ClusterTxn *txn)
-{
-	WalRecord  *record = wal_insert(node, WAL_COMMIT, NULL, 0);
-
-	record->xid = txn->xid;
-	record->txn = (uint32_t) (txn - node->cluster->txns);
-	node->m.visible_lsn = record->lsn;
-}
-
-static void work_pop(Node *node, QcQueue *queue, const ClusterLocker *own);
-static QcQueue *work_any_queue(Node *node);
-
-/* Commit a delete or a reschedule (C17). Pops go on until its decision, which is not flushed. */
-static void
-work_commit_claimed(Node *node, ClusterTxn *txn)
-{
-	QcDecision	decision = {txn->timeline};
-	QcDecisionItem item = {.seq = txn->seq, .committed = 1};
-
-	work_insert_commit(node, txn);
-	item.lsn = node->m.visible_lsn;
-	work_await(node, txn);
-	while (node_alive(node) && sim_chance(node->cluster->w, 50))
-		work_pop(node, work_any_queue(node), NULL);
-	stage_effect(QC_EFFECT_DECISION, &decision, &item, sizeof(item), 1);
-	if (work_log(node, NULL))
-		lock_release(node, txn->locker, false);
-}
-
-/* End a transaction whose entry is logged. `waits` makes its commit synchronous. */
-static void
-work_end(Node *node, ClusterTxn *txn, bool committed, bool waits)
-{
-	SimWorld   *w = node->cluster->w;
-
-	if (committed && txn->locker != NULL)
-	{
-		work_commit_claimed(node, txn);
-		return;
-	}
-	if (txn->locker != NULL)
-		lock_release(node, txn->locker, false);
-	if (committed && waits)
-		async_follow(node, txn);
-	if (committed && txn->xid != 0)
-		work_insert_commit(node, txn);
-	if (committed && waits && (txn->travels || txn->xid != 0))
-		work_await(node, txn);
-	else if (committed && waits)
-		txn->told = node_flush(node);
-	else if (committed && txn->xid == 0 && txn->seq > node->m.visible_loose)
-		node->m.visible_loose = txn->seq;
-	if (committed && !waits)
-		async_note(node, txn);
-	else if (txn->told)
-		async_cover(node, txn);
-	if (node_alive(node))
-		qc_settle(node->m.st, qc_unsettled_by_seq(node->m.st, txn->seq), committed,
-				  committed && txn->xid != 0 ? node->m.visible_lsn : 0, w->monotonic);
-}
-
-/* The same with a drawn outcome. Unless `surely` is set, it may roll back or commit asynchronously. */
-static void
-work_finish(Node *node, ClusterTxn *txn, bool surely)
-{
-	SimWorld   *w = node->cluster->w;
-	bool		committed = surely || txn->xid == 0 || !sim_chance(w, w->config.rollback);
-
-	work_end(node, txn, committed, surely || txn->creates + txn->drops != 0 || !sim_chance(w, w->config.weak));
-}
-
-/* End the transaction that is committing in this slot, if there is one. */
-static void
-work_finish_slot(Node *node, uint64_t slot)
-{
-	if (node->m.committing[slot] != 0)
-		work_finish(node, &node->cluster->txns[node->m.committing[slot]], false);
-	node->m.committing[slot] = 0;
-}
-
-static void
-work_finish_all(Node *node)
-{
-	for (uint64_t slot = 0; slot < CLUSTER_OPEN; slot++)
-		work_finish_slot(node, slot);
-}
-
-/* End also the transactions that have only locked messages so far. */
-static void
-work_end_all(Node *node)
-{
-	work_finish_all(node);
-	for (uint32_t i = 0; i < CLUSTER_LOCKERS; i++)
-		lock_release(node, &node->m.lockers[i], false);
-	lock_cordon(node, 0);
-}
-
 /* Begin the cluster's next transaction. */
 static ClusterTxn *
 work_begin(Node *node, bool joint)
@@ -158,7 +38,7 @@ work_begin(Node *node, bool joint)
 /* ---- messages ---- */
 
 /* Choose a live queue. Queue 1 always is. */
-static QcQueue *
+QcQueue *
 work_any_queue(Node *node)
 {
 	for (;;)
@@ -297,6 +177,20 @@ work_any_lease(Node *node, bool whole)
 	return NULL;
 }
 
+/* Stage a dead letter of the default group with this effect, whose partition and cause are filled in here. */
+static void
+work_stage_letter(Node *node, uint64_t queue, QcDead dead)
+{
+	QcMessage	letter = {.flags = QC_FRAME_DEAD | QC_FRAME_ROUTE, .origin = dead.position, .deliveries = dead.attempt, .cause = QC_DEAD_REJECTED};
+	QcOp	   *op = work_stage_one(node, queue, 10 * node->cluster->ntxns + CLUSTER_LETTER, letter);
+
+	op->kind = QC_OP_DEAD;
+	op->partition = CLUSTER_SIDE(queue);
+	op->dead = dead;
+	op->dead.partition = CLUSTER_PARTITION(queue);
+	op->dead.cause = QC_DEAD_REJECTED | QC_DEAD_IN_FRAME;
+}
+
 /* Stage the acknowledgement or rejection of a lease's first unanswered message, after making its push durable (C14). */
 static void
 work_stage_ack(Node *node, ClusterTxn *txn, const QcLease *lease)
@@ -305,9 +199,6 @@ work_stage_ack(Node *node, ClusterTxn *txn, const QcLease *lease)
 	QcAck		ack = {.lease = lease->id, .group = QC_DEFAULT_GROUP};
 	QcAckItem	item = {.partition = CLUSTER_PARTITION(queue->id), .count = 1};
 	const QcFlight *flight = first_unanswered(node->m.st, lease);
-	QcMessage	letter = {.flags = QC_FRAME_DEAD | QC_FRAME_ROUTE, .origin = flight->position, .deliveries = flight->attempt,
-		.cause = QC_DEAD_REJECTED};
-	QcOp	   *op;
 
 	/* A copy flushes later, once it has its seq. */
 	if (txn->xid == 0 && !txn->copies)
@@ -319,19 +210,10 @@ work_stage_ack(Node *node, ClusterTxn *txn, const QcLease *lease)
 	txn->position = item.first = flight->position;
 	txn->rejects = queue->state == QC_QUEUE_LIVE && qc_partition_by_id(node->m.st, CLUSTER_SIDE(queue->id)) != NULL &&
 		(txn->copies || sim_chance(node->cluster->w, 60));
-	if (!txn->rejects)
-	{
+	if (txn->rejects)
+		work_stage_letter(node, queue->id, (QcDead) {.lease = lease->id, .group = QC_DEFAULT_GROUP, .position = item.first, .attempt = flight->attempt});
+	else
 		stage_effect(QC_EFFECT_ACK, &ack, &item, sizeof(item), 1);
-		return;
-	}
-	op = work_stage_one(node, queue->id, 10 * node->cluster->ntxns + CLUSTER_LETTER, letter);
-	op->kind = QC_OP_DEAD;
-	op->partition = CLUSTER_SIDE(queue->id);
-	op->dead = (QcDead)
-	{
-		.lease = lease->id, .group = QC_DEFAULT_GROUP, .partition = item.partition, .position = item.first,
-		.attempt = letter.deliveries, .cause = QC_DEAD_REJECTED | QC_DEAD_IN_FRAME
-	};
 }
 
 /* Stage the raise of a queue's counter of message numbers. */
@@ -453,7 +335,7 @@ work_push_and_die(Node *node)
 	return work_log(node, txn);
 }
 
-/* Log a transaction that deletes or reschedules one of its locked messages, and leaves the others. It stays undecided. */
+/* Log a transaction that deletes or reschedules one of its locked messages, or makes it a dead letter. It stays undecided. */
 static void
 work_delete(Node *node)
 {
@@ -491,7 +373,13 @@ work_delete(Node *node)
 		finish.copied = txn->keeps_id ? QC_FINISH_KEEPS_IDS : 0;
 	}
 	else if (sim_chance(w, 50))
+	{
 		txn->acks = queue->id;
+		txn->rejects = queue->state == QC_QUEUE_LIVE && qc_partition_by_id(st, CLUSTER_SIDE(queue->id)) != NULL && item.first % 2 == 0;
+		finish.copied = txn->rejects ? QC_FINISH_DEAD : 0;
+		if (txn->rejects)
+			work_stage_letter(node, queue->id, (QcDead) {.group = QC_NO_GROUP, .position = item.first});
+	}
 	else
 	{
 		txn->defers = queue->id;
@@ -637,7 +525,7 @@ work_offer(Node *node, const QcOffer *offer)
 }
 
 /* Deliver some messages, in the transaction of `own` unless that is NULL. A few pops never commit, so that a start has leases to release. */
-static void
+void
 work_pop(Node *node, QcQueue *queue, const ClusterLocker *own)
 {
 	SimWorld   *w = node->cluster->w;
