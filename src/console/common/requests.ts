@@ -105,13 +105,12 @@ const Payload = v.strictObject({ format: v.picklist(['json', 'hex']), text: v.st
 const skip_unaffected = v.optional(v.boolean());
 
 export const Action = v.variant('kind', [
-  v.strictObject({ kind: v.picklist(['redrive', 'delete']), target: Target }),
+  v.strictObject({ kind: v.picklist(['redrive', 'reject', 'delete']), target: Target }),
   v.strictObject({ kind: v.literal('run'), target: Target, skip_unaffected }),
   v.strictObject({ kind: v.literal('reschedule'), target: Target, at: time, skip_unaffected }),
 
   // `also` names the groups in which the message has not failed, and that the user lets have the new one.
   v.strictObject({ kind: v.literal('correct'), queue, id, payload: Payload, also: v.array(v.string()) }),
-  v.strictObject({ kind: v.literal('reject'), queue, id, group: v.string() }),
   v.strictObject({ kind: v.literal('restart'), queue, id, group: v.string() }),
   v.strictObject({ kind: v.literal('send'), queue, id, group: v.string(), name: v.string(), payload: v.string() }),
   v.strictObject({ kind: v.literal('retry-failures'), error: v.string(), since: v.optional(time) }),

@@ -8,7 +8,8 @@ import { useDialog } from './ActionDialog';
 import { download, useIsStandby, useRead } from './api';
 import type { Failure } from './api';
 import { BlockersOf } from './Blockers';
-import { ChangeButtons, CorrectDialog, mayChange, RejectDialog, RunAgainDialog } from './dialogs';
+import { ChangeButtons, CorrectDialog, mayChange, RunAgainDialog, whyNoLetters } from './dialogs';
+import type { Change } from './dialogs';
 import { End } from './End';
 import { FlowOf } from './Flows';
 import { bytes, hexDump, indented, local, plural } from './format';
@@ -36,18 +37,21 @@ function whyNotRun(sleeper: Steps | undefined): string | undefined {
     : 'It cannot be run now, because it sleeps, and a sleep cannot be cut short.';
 }
 
-function CopyLine({ queue, id, copy, message: { copies, payload } }: Of & { copy: Copy; message: Found }): ReactElement {
+function CopyLine({ queue, id, copy, message: { copies, payload, position } }: Of & { copy: Copy; message: Found }): ReactElement {
   const open = useDialog();
   const steps = useRead('timelines', { queue: queue.queue, id });
   const sleeper = sleeperOf(copy, copies, steps.data ?? []);
   const { state, consumer_group: group, attempt, visible_at, last_error, died_at } = copy;
   const due = { leased: 'the lease ends', retrying: 'next attempt', delayed: 'due', ready: undefined, paused: undefined, dead: undefined }[state];
   const corrects = (state === 'dead' || state === 'retrying') && mayChange(queue, state) && queue.may.push && payload !== null;
-  const rejects = state === 'retrying' && queue.may.pop;
+
+  // A delayed push gets its position when it falls due.
+  const isEarly = state === 'delayed' && position === null;
+  const without: Change[] = [...sleeper || steps.isLoading ? ['run' as const] : [], ...isEarly ? ['reject' as const] : []];
   const reasons = [
     whyNotRun(sleeper),
     corrects && payload.cut && 'It cannot be corrected here, because its payload is too large.',
-    rejects && queue.options.dead_letters === false && 'It cannot become a dead letter, because the queue keeps none.',
+    whyNoLetters(queue, state) || (isEarly && 'It cannot become a dead letter before it is due.'),
   ].filter(Boolean).join(' ');
   return (
     <Stack gap="xs" className="copy">
@@ -66,10 +70,7 @@ function CopyLine({ queue, id, copy, message: { copies, payload } }: Of & { copy
             <Button size="xs" disabled={payload.cut}
               onClick={() => open(<CorrectDialog queue={queue} id={id} state={state} copies={copies} content={payload} error={last_error} />)}>Correct and run</Button>
           )}
-          {rejects && queue.options.dead_letters !== false && (
-            <Button size="xs" variant="default" onClick={() => open(<RejectDialog queue={queue.queue} id={id} group={group ?? ''} />)}>Make a dead letter</Button>
-          )}
-          <ChangeButtons queue={queue} target={{ filter: { queue: queue.queue, state }, picked: [{ id, group }] }} without={sleeper || steps.isLoading ? ['run'] : []} />
+          <ChangeButtons queue={queue} target={{ filter: { queue: queue.queue, state }, picked: [{ id, group }] }} without={without} />
         </Group>
       </Group>
       {state === 'leased' && <HolderOf queue={queue.queue} id={id} group={group} />}

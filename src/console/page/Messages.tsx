@@ -7,7 +7,7 @@ import { SUMMARY_ROWS, UUID } from '../common/answers';
 import type { MessageRow, Queue } from '../common/answers';
 import type { Filter, Picked, State } from '../common/requests';
 import { useRead, useRefresh } from './api';
-import { ChangeButtons, isNarrowed, KeyButton, mayChange } from './dialogs';
+import { ChangeButtons, isNarrowed, KeyButton, mayChange, whyNoLetters } from './dialogs';
 import { count, plural, short } from './format';
 import { Pages, useSkip } from './Pages';
 import { usePage } from './paging';
@@ -198,6 +198,7 @@ function List({ queue, filter }: { queue: Queue; filter: Filter }): ReactElement
           {STATES[state].meaning}{state === 'dead' && read.data && <DeadOrder byGroup={read.data.byGroup} />}
           {!queue.may.read && ' This role may not read payloads and errors.'}
           {state === 'delayed' && queue.may.read && <> So are <Go href={to('long-jobs', { queue: queue.queue })}>long jobs</Go> that wait.</>}
+          {changes && <> {whyNoLetters(queue, state)}</>}
         </Text>
         {!changes && <WhyNot needs={state === 'dead' ? 'manage' : 'pop or manage'}>change them</WhyNot>}
         {changes && (

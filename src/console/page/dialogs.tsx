@@ -10,12 +10,16 @@ import { count, indented, local, plural } from './format';
 import { Go, Name } from './parts';
 import { to } from './routes';
 
-type Change = 'run' | 'redrive' | 'reschedule' | 'delete';
+export type Change = 'run' | 'redrive' | 'reschedule' | 'reject' | 'delete';
 
 const CHANGES: Record<Change, { title: string; verb: string; past: string; states: State[]; will: string }> = {
   run: { title: 'Run now', verb: 'Run', past: 'made due', states: ['delayed', 'retrying', 'paused'], will: 'will be due at once.' },
   redrive: { title: 'Redrive', verb: 'Redrive', past: 'redriven', states: ['dead'], will: 'will go back to the group that failed, with fresh attempts, behind the messages that wait.' },
   reschedule: { title: 'Reschedule', verb: 'Reschedule', past: 'rescheduled', states: ['ready', 'leased', 'retrying', 'delayed', 'dead'], will: 'will wait until then.' },
+  reject: {
+    title: 'Make a dead letter', verb: 'Give up', past: 'moved to the dead letters', states: ['ready', 'leased', 'retrying', 'delayed', 'paused'],
+    will: 'will be moved to the dead letters, with the payload and the last error.',
+  },
   delete: { title: 'Delete', verb: 'Delete', past: 'deleted', states: ['ready', 'leased', 'retrying', 'delayed', 'paused', 'dead'], will: 'will be deleted for good.' },
 };
 
@@ -28,6 +32,10 @@ const wordsOf = (kind: Change, state: State): Omit<(typeof CHANGES)[Change], 'st
 const messages = (n: number): string => plural(n, 'message');
 
 export const mayChange = ({ may }: Queue, state: State): boolean => may.manage || (may.pop && state !== 'dead');
+
+/** The reason for which a queue's messages lack the button "Make a dead letter", if they do. */
+export const whyNoLetters = ({ options }: Queue, state: State): string | false =>
+  options.dead_letters === false && state !== 'dead' && 'No message can become a dead letter, because the queue keeps none.';
 
 export const isNarrowed = ({ group, key, id, text, reason }: Filter): boolean => [group, key, id, text, reason].some((each) => each !== undefined);
 
@@ -79,6 +87,7 @@ function ChangeDialog({ kind, queue, target, onDone }: { kind: Change; queue: Qu
           {queue.groups.length > 1 && (state === 'delayed'
             ? ' This holds for each group in which the message is delayed. If only some groups have postponed it, the others keep it as it is.'
             : ' A message counts once for each group, and the groups in which it does not match keep it as it is.')}
+          {kind === 'reject' && state === 'delayed' && ' The action is refused if a message was pushed with a delay, and is not due yet.'}
           {state === 'paused' && ' That ends the pause of the key, whose later messages then run.'}
           {!target.picked && (
             <Text size="sm" mt={4}>Nothing is selected, so this applies to <b>{isNarrowed(target.filter) ? 'all that match the filter' : `all ${state} messages of the queue`}</b>.</Text>
@@ -97,13 +106,14 @@ function ChangeDialog({ kind, queue, target, onDone }: { kind: Change; queue: Qu
   );
 }
 
-/** The buttons for what this role can do with messages in the target's state. The caller gives the reason for those that it does `without`. */
+/** The buttons for what this role can do with messages in the target's state. The caller gives the reason for those that it does `without`, and shows `whyNoLetters`. */
 export function ChangeButtons({ queue, target, without = [], disabled, onDone }: {
   queue: Queue; target: Target; without?: Change[]; disabled?: boolean; onDone?: () => void;
 }): ReactNode {
   const open = useDialog();
   const { state } = target.filter;
-  return mayChange(queue, state) && (Object.keys(CHANGES) as Change[]).filter((kind) => CHANGES[kind].states.includes(state) && !without.includes(kind)).map((kind) => (
+  const absent = whyNoLetters(queue, state) ? [...without, 'reject'] : without;
+  return mayChange(queue, state) && (Object.keys(CHANGES) as Change[]).filter((kind) => CHANGES[kind].states.includes(state) && !absent.includes(kind)).map((kind) => (
     <Button key={kind} size="xs" disabled={disabled} variant={kind === 'run' || kind === 'redrive' ? 'filled' : 'default'}
       className={kind === 'delete' && !disabled ? 'alarming' : undefined}
       onClick={() => open(<ChangeDialog kind={kind} queue={queue} target={target} onDone={onDone} />)}>
@@ -188,16 +198,6 @@ export function RunAgainDialog({ queue, id }: { queue: Queue; id: string }): Rea
         {groups.length > 1 ? <>These groups will all do it again: {names}.</> : 'Whatever the job has done, it will do again.'}
       </Alert>
     </ActionDialog>
-  );
-}
-
-export function RejectDialog({ queue, id, group }: { queue: string; id: string; group: string }): ReactElement {
-  return (
-    <ActionDialog title="Make a dead letter" action={{ kind: 'reject', queue, id, group }} needsMessages verb={() => 'End its retries'}
-      done={() => 'The message is a dead letter.'}
-      unchanged={({ touched }) => touched === 0 && 'a worker has taken the message, or a limit or an earlier message of its key is in the way'}
-      effect={() => 'The message will be made due, popped, and rejected with its last error. The later messages of its key then go on. '
-        + 'A worker that pops at that very moment may get it first.'} />
   );
 }
 

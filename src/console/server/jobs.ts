@@ -81,9 +81,7 @@ export class Jobs {
       job.sql += 'COMMIT;';
     } catch (error) {
       job.problem = error instanceof Cancelled ? undefined : problemOf(error);
-
-      // A rejection commits twice, so its first half may stand.
-      const unknown = job.state === 'committing' && (job.problem?.kind === 'connection' || order.action.kind === 'reject');
+      const unknown = job.state === 'committing' && job.problem?.kind === 'connection';
       job.sql += unknown ? 'COMMIT;' : 'ROLLBACK;';
       job.state = unknown ? 'unknown' : job.problem ? 'failed' : 'cancelled';
       job.touched = 0;

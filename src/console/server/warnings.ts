@@ -110,7 +110,7 @@ export async function foresee(tx: Transaction, action: Action, where: Sql): Prom
     case 'purge':
       return ofFailedMembers(tx, action.queue, where, 'lost');
     case 'reject':
-      return ofFailedMembers(tx, action.queue, where, 'failed');
+      return ofFailedMembers(tx, action.target.filter.queue, where, 'failed');
     case 'correct':
       return ofCorrection(tx, action.queue, where);
     case 'run':

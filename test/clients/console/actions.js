@@ -3,7 +3,7 @@
 
 const assert = require('node:assert/strict');
 const { randomUUID } = require('node:crypto');
-const { becomes, button, confirm, connect, excerpts, fill, kill, link, open, panel, run, shows, sql } = require('./support');
+const { becomes, button, confirm, connect, excerpts, fill, go, kill, link, open, panel, run, shows, sql } = require('./support');
 
 const queue = 'jobs';
 const states = (where = 'true') => sql(`
@@ -48,6 +48,58 @@ run({
     await fill(queue, 11, 11, 'ann');
     await confirm(page, 'Delete 3 messages', /3 messages were deleted/);
     assert.equal(await sql('SELECT queue, payload FROM qlog_messages ORDER BY 1, payload::text'), 'jobs|11 jobs|3 jobs|5 jobs|6 other|7');
+  },
+
+  async 'a selection, or all that match, become dead letters of their group, with their payloads and errors'({ act }) {
+    await twoGroups();
+    await fill(queue, 1, 6);
+    await sql("SELECT queue_back_off(min(lease_id), NULL, '1 h', 'HTTP 503', true) FROM queue_pop('jobs', 3)");
+    const page = await open('messages', { queue, state: 'retrying' });
+    await select(page, 1);
+    await button(page, 'Make a dead letter').click();
+    await shows(page.getByRole('dialog'), /1 retrying message of jobs will be moved to the dead letters/);
+    assert.match(await confirm(page, 'Give up 1 message', /1 message was moved/), /^BEGIN;\nUPDATE "Odd \$1 schema".qlog_messages SET state = 'dead'\nWHERE queue = 'jobs' .*COMMIT;$/s);
+    await shows(excerpts(page), '1 / 3');
+    await button(page, 'Make a dead letter').click();
+    await confirm(page, 'Give up 2 messages', /2 messages were moved to the dead letters/);
+    assert.equal(await sql("SELECT payload, last_error FROM qlog_messages WHERE state = 'dead' ORDER BY payload::text"), '1|HTTP 503 2|HTTP 503 3|HTTP 503');
+
+    const reject = (filter) => act({ kind: 'reject', target: { filter: { queue, group: '', ...filter } } }, 9);
+    await sql("UPDATE qlog_messages SET visible_at = 'infinity' WHERE consumer_group = '' AND payload::text = '4'");
+    await sql("SELECT queue_release(lease_id, delay => '1 h') FROM queue_pop('jobs')");
+    for (const state of ['paused', 'delayed']) assert.equal((await reject({ state })).touched, 1, state);
+    assert.equal((await reject({ state: 'dead' })).state, 'failed');
+    assert.equal(await states("consumer_group = ''"), '1:dead 2:dead 3:dead 4:dead 5:dead 6:ready');
+    assert.equal(await sql("SELECT count(*) FROM qlog_messages WHERE consumer_group = 'audit' AND state = 'ready'"), '6');
+  },
+
+  async 'the finding about a job that never ends leads to the action that ends it'() {
+    await sql(`SELECT queue_create('jobs'); SELECT queue_import('jobs',
+      json_populate_record(NULL::qlog_export_row, json_build_object('payload', 1, 'pushed_at', now() - interval '2 days')), NULL)`);
+    for (let refusals = 0; refusals < 8; refusals++) {
+      await sql("UPDATE qlog_messages SET visible_at = now() WHERE state = 'retrying'");
+      await sql("SELECT queue_back_off(lease_id, NULL, '1 h', 'HTTP 503', true) FROM queue_pop('jobs', wait => '1 min')");
+    }
+    const page = await open('queue', { queue });
+    await shows(panel(page, 'Findings'), /keeps failing.* give it up with "Make a dead letter"/);
+    await link(panel(page, 'Findings').locator('p', { hasText: 'keeps failing' }), 'See the errors').click();
+    await button(page, 'Make a dead letter').click();
+    await confirm(page, 'Give up 1 message', /1 message was moved/);
+    assert.equal(await states(), '1:dead');
+  },
+
+  async 'a push that is not due cannot become a dead letter, nor can a message of a queue that keeps none'({ act }) {
+    const id = await sql("SELECT queue_push('jobs', '1', delay => '1 h')");
+    const page = await open('message', { queue, id });
+    await shows(panel(page, 'State'), /Reschedule Delete It cannot become a dead letter before it is due/);
+    const { state, problem } = await act({ kind: 'reject', target: { filter: { queue, state: 'delayed' } } }, 1);
+    assert.deepEqual([state, Boolean(problem.hint), await states()], ['failed', true, '1:delayed']);
+
+    await sql(`SELECT queue_create('other', '{"dead_letters": false}'), queue_push('other', '2')`);
+    await go(page, 'messages', { queue: 'other' });
+    await shows(panel(page, 'Messages'), /No message can become a dead letter, because the queue keeps none.* Reschedule Delete/);
+    assert.equal((await act({ kind: 'reject', target: { filter: { queue: 'other', state: 'ready' } } }, 1)).state, 'failed');
+    assert.equal(await states("queue = 'other'"), '2:ready');
   },
 
   async 'a filter that matches nothing touches nothing, and no action exceeds its count'({ act }) {

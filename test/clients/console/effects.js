@@ -86,12 +86,21 @@ const TABLE = [
     'ttl': '2:leased:ttl',
     'two groups': '2:leased audit:1:ready audit:2:ready',
   }],
-  ['Make a dead letter', 'retrying', { confirm: 'End its retries' }, {
+  ['Make a dead letter', 'retrying', { confirm: 'Give up 1 message' }, {
     'member of a flow': ['1:dead:member', STOPS],
     'long job': '1:dead:paid 2:ready',
     'ordered key': '1:dead 2:ready',
     'ttl': '1:dead 2:ready:ttl',
     'two groups': '1:dead 2:ready audit:1:ready audit:2:ready',
+  }],
+  ['Make a dead letter', 'ready', { confirm: 'Give up 1 message' }, {
+    'member of a flow': ['1:dead:member', STOPS],
+    'ordered key': '1:dead 2:ready',
+    'two groups': '1:dead 2:ready audit:1:ready audit:2:ready',
+  }],
+  ['Make a dead letter', 'leased', { confirm: 'Give up 1 message' }, {
+    'long job': '1:dead:paid 2:leased',
+    'ordered key': '1:dead 2:leased',
   }],
   ['Correct and run', 'retrying', correct, {
     'member of a flow': { refusal: /A member of an open flow cannot be corrected/, atOnce: true },
@@ -491,7 +500,7 @@ run({
     const [target, payload] = [only('dead', id), { format: 'json', text: '1' }];
     for (const action of [
       { kind: 'redrive', target }, { kind: 'delete', target: only('delayed', id) }, { kind: 'correct', queue, id, payload, also: [] },
-      { kind: 'reject', queue, id, group: '' }, { kind: 'retry-failures', error: 'down' }, { kind: 'purge', queue }, { kind: 'terminate', queue, lease },
+      { kind: 'reject', target: only('retrying', id) }, { kind: 'retry-failures', error: 'down' }, { kind: 'purge', queue }, { kind: 'terminate', queue, lease },
       { kind: 'release', queue, lease }, { kind: 'pause-key', queue, key: 'ann' }, { kind: 'resume-key', queue, key: 'ann' }, { kind: 'end-back-off', queue },
     ]) {
       const { state, problem } = await standby.act(action, 9);

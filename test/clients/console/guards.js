@@ -11,7 +11,7 @@ const { atEnd, becomes, button, comesToShow, confirm, connect, excerpts, fill, g
 const queue = 'jobs';
 const DELETE_ALL = { kind: 'delete', target: { filter: { queue, state: 'ready' } } };
 const PAUSE = JSON.stringify({ id: randomUUID(), action: { kind: 'pause', queue, side: 'both' }, count: 0, counted_at: '2100-01-01T00:00:00.000Z' });
-const ACTIONS = /^(Push a message|Pause|Resume|End lease|Run now|Redrive|Reschedule|Delete|Correct and run|Save)$/;
+const ACTIONS = /^(Push a message|Pause|Resume|End lease|Run now|Redrive|Reschedule|Make a dead letter|Delete|Correct and run|Save)$/;
 
 async function statusOf(url, headers, body) {
   const [response] = await once(http.request(url, { method: body ? 'POST' : 'GET', headers, agent: false }).end(body), 'response');
@@ -110,7 +110,7 @@ run({
     const id = await sample();
     await sql(`CREATE ROLE watcher LOGIN IN ROLE pg_monitor; CREATE ROLE consumer LOGIN; CREATE ROLE stranger LOGIN;
       SELECT queue_grant('jobs', 'consumer', 'pop')`);
-    assert.equal((await visit(usual, id)).offers, 'Correct and run, Delete, End lease, Pause, Push a message, Redrive, Reschedule, Save; contents');
+    assert.equal((await visit(usual, id)).offers, 'Correct and run, Delete, End lease, Make a dead letter, Pause, Push a message, Redrive, Reschedule, Save; contents');
 
     const watcher = await startConsole(['user=watcher']);
     assert.equal((await visit(watcher, id)).offers, '; no contents');
@@ -120,7 +120,7 @@ run({
 
     const consumer = await startConsole(['user=consumer']);
     const { page, offers } = await visit(consumer, id);
-    assert.equal(offers, 'Delete, End lease, Reschedule; contents');
+    assert.equal(offers, 'Delete, End lease, Make a dead letter, Reschedule; contents');
     assert.equal((await consumer.act({ kind: 'delete', target: { filter: { queue, state: 'dead' } } }, 9)).problem.kind, 'privilege');
     await link(page, 'Server').click();
     await shows(page.getByRole('alert'), /This role may not see the figures of the server.*pg_monitor/);

@@ -151,7 +151,7 @@ run({
     await sql("SELECT queue_push('jobs', '3', delay => '1 day')");
     const page = await open('message', { queue, id: sleeper.id }, { at });
     const dialog = page.getByRole('dialog');
-    await shows(panel(page, 'State'), /Reschedule Delete It cannot be run now, because it sleeps/);
+    await shows(panel(page, 'State'), /Reschedule Make a dead letter Delete It cannot be run now, because it sleeps/);
     await shows(entries(page), /step ask \/ .* sleep nap waiting ends in 3 d$/);
     assert.equal(await button(page, 'Run now').count(), 0);
 

@@ -254,13 +254,13 @@ run({
     await comesToShow(panel(page, 'Locks').locator('tbody tr'), containing(odd('l'), `jobs The transaction of pid ${locker.processID}`, 'idle in transaction'));
   },
 
-  async 'a running job is cancelled, a retry is corrected or made a dead letter, and a queue is purged'({ act }) {
+  async 'a running job is cancelled, a retry is corrected or made a dead letter, and a queue is purged'() {
     await fill(queue, 1, 5);
     const ids = (await sql('SELECT message_id FROM qlog_messages ORDER BY position')).split(' ');
     const [running, due] = [await lease(1), await lease(1)];
     await nack(await lease(2));
     await nack(due, '0');
-    const rejection = { kind: 'reject', queue, id: ids[2], group: '' };
+    const rejection = { kind: 'reject', target: { filter: { queue, state: 'retrying' }, picked: [{ id: ids[2], group: '' }] } };
     const correction = { kind: 'correct', queue, id: ids[2], payload: { format: 'json', text: '0' }, also: [] };
 
     await sql('CREATE ROLE watcher LOGIN IN ROLE pg_monitor');
@@ -272,9 +272,6 @@ run({
       for (const action of [rejection, correction, { kind: 'purge', queue }]) assert.match(JSON.stringify(await at.act(action, 9)), /lacks a privilege|is read-only/);
       await looking.close();
     }
-    await sql("SELECT queue_pause('jobs', 'both')");
-    assert.equal((await act(rejection, 1)).problem.title, 'The queue is paused');
-    await sql("SELECT queue_resume('jobs')");
 
     const page = await open('message', { queue, id: ids[0] });
     await button(page, 'Cancel job').click();
@@ -282,14 +279,14 @@ run({
     assert.equal(await sql('SELECT queue_ack($1::bigint)', running), '0');
     await go(page, 'message', { queue, id: ids[2] });
     await button(page, 'Make a dead letter').click();
-    await confirm(page, 'End its retries', /The message is a dead letter/);
+    await confirm(page, 'Give up 1 message', /1 message was moved to the dead letters/);
     await go(page, 'message', { queue, id: ids[3] });
     await shows(page.getByLabel('Payload as text'), '4');
     await button(page, 'Correct and run').click();
     await page.getByRole('textbox', { name: 'Payload' }).fill('44');
     await confirm(page, 'Run the corrected message', /The corrected message was pushed/);
     assert.equal(await states(), '2|retrying 3|dead 44|ready 5|ready');
-    assert.equal(await sql('SELECT attempt, last_error FROM qlog_messages WHERE last_error IS NOT NULL ORDER BY payload::text'), `1|${odd('e')} 2|${odd('e')}`);
+    assert.equal(await sql('SELECT attempt, last_error FROM qlog_messages WHERE last_error IS NOT NULL ORDER BY payload::text'), `1|${odd('e')} 1|${odd('e')}`);
 
     await button(page, 'Purge').click();
     await button(page, 'Delete 4 messages').waitFor();
