@@ -10,6 +10,7 @@ const { Client } = require('pg');
 const { Reject, Runner, Snooze, Unavailable } = require(`${process.env.TEST_INPUTS}/doc/clients/node`);
 const variable = new AsyncLocalStorage();
 const running = {};
+const runs = {};
 
 const report = (event, fields) => console.log(JSON.stringify({ event, ...fields }));
 const reportDeath = (job, error) => report('death', { n: job.payload.n, text: error.message });
@@ -71,6 +72,10 @@ const steps = {
     variable.enterWith(n);
   },
   step: (job, text) => job.step('step', () => job.db.query(text).then(() => {}), { retries: 0 }),
+  first(job, count, [step, ...values]) {
+    runs[job.payload.n] = (runs[job.payload.n] ?? 0) + 1;
+    return runs[job.payload.n] <= count && steps[step](job, ...values);
+  },
   before: (job, attempt, [step, ...values]) => job.attempt < attempt && steps[step](job, ...values),
 };
 
@@ -110,4 +115,10 @@ setInterval(() => {
   if (value !== health) report('health', { value: (health = value) });
 }, 100);
 runner.stopOnSignals();
-(drain ? runner.drain({ skipWaits: drain !== 'due' }) : runner.run()).then(() => process.exit());
+(drain ? runner.drain({ skipWaits: drain !== 'due' }) : runner.run()).then(
+  () => process.exit(),
+  (error) => {
+    report('raised', { text: String(error) });
+    throw error;
+  },
+);

@@ -19,6 +19,7 @@ from qlog_pg import AsyncRunner, Handler, Reject, Runner, Snooze, Unavailable
 IS_ASYNC = os.environ["QLOG_AGENT"] == "asyncio"
 variable = contextvars.ContextVar("variable", default=None)
 running = collections.defaultdict(set)
+runs = collections.Counter()
 
 
 def report(event, **fields):
@@ -93,6 +94,10 @@ async def take(job, step, value=None, inner=None):
             await job.step("step", lambda: execute(job, value), retries=0)
         else:
             job.step("step", lambda: job.db.execute(value).close(), retries=0)
+    elif step == "first":
+        runs[n] += 1
+        if runs[n] <= value:
+            await take(job, *inner)
     elif step != "before":
         raise ValueError(step)
     elif job.attempt < value:
@@ -136,4 +141,8 @@ runner = (AsyncRunner if IS_ASYNC else Runner)("", handlers, **config["options"]
 runner.stop_on_signals()
 threading.Thread(target=probe, daemon=True).start()
 work = partial(runner.drain, skip_waits=config["drain"] != "due") if config["drain"] else runner.run
-asyncio.run(work()) if IS_ASYNC else work()
+try:
+    asyncio.run(work()) if IS_ASYNC else work()
+except Exception as error:
+    report("raised", text=f"{type(error).__name__}: {error}")
+    raise

@@ -46,6 +46,32 @@ class Conflicts(Case):
         self.work_off(server_conflicts=False)
         self.assertEqual((sorted(self.seen("call", "attempt")), sorted(self.dead(2))), ([1, 1, 2, 2], [1, 2]))
 
+    def test_pushes_to_a_full_queue_leave_no_dead_letter(self) -> None:
+        def hurry() -> bool:
+            self.sql("UPDATE qlog_messages SET visible_at = now() WHERE queue = ANY (%s) AND state = 'retrying'", list(handlers))
+            return min(len(self.seen("call", queue=queue)) for queue in handlers) > 30
+
+        full = self.new_queue(max_bytes=0)
+        push = f"queue_push('{full}', '0')"
+        self.sql(f"""SET ROLE {self.role}; CREATE TABLE late ();
+                     CREATE FUNCTION push() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM {push}; RETURN NULL; END $$;
+                     CREATE CONSTRAINT TRIGGER late AFTER INSERT ON late INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION push();
+                     RESET ROLE""")
+        at_once, at_commit = f"SELECT {push}", "INSERT INTO late DEFAULT VALUES"
+        for server_conflicts in True, False:
+            self.sql("SELECT queue_set(%s, 'max_bytes', '0')", full)
+            ways = [({}, "sql"), ({"batch": 4}, "sql"), ({}, "step")]
+            handlers = {self.new_queue(retry_limit=0): handler for handler, _ in ways}
+            for queue, (_, step) in zip(handlers, ways):
+                self.push(range(5), [step, at_once], "insert", queue=queue)
+                self.push(range(5, 10), [step, at_commit], "insert", queue=queue)
+            with self.agent(handlers, on_death=True, server_conflicts=server_conflicts):
+                self.until(lambda: self.seen("death") or hurry())
+                self.assertEqual(self.seen("death"), [])
+                self.sql("SELECT queue_reset(%s, 'max_bytes')", full)
+                self.until(lambda: hurry() and len(self.done()) == 30)
+            self.assertEqual((self.done(), set(self.seen("call", "attempt"))), (sorted([*range(10)] * 3), {1}))
+
     def test_batch_keeps_its_order(self) -> None:
         holder = self.hold_lock()
         self.new_queue(retry_limit=0, ordered=True)
@@ -103,5 +129,5 @@ class Conflicts(Case):
         self.assertRegex(error_of("yes"), "(?i)server_?conflicts must be true or false")
         self.sql("REVOKE EXECUTE ON FUNCTION queue_fail FROM PUBLIC")
         self.addCleanup(self.sql, "GRANT EXECUTE ON FUNCTION queue_fail TO PUBLIC")
-        self.assertIn("permission denied for function queue_fail", error_of(True))
+        self.assertIn("permission denied for function queue_fail", error_of(False))
         self.assertEqual(self.stat("popped"), (0,))

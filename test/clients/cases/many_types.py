@@ -58,11 +58,11 @@ class ManyTypes(TypesCase):
             # pops and waits once in two seconds. With a pop for each handler, a job would take 20 statements.
             self.assertLessEqual(self.pops_and_waits() - before, 9 * 10 + 2 * (time.monotonic() - began))
 
-    def test_order_of_handlers_is_the_priority(self):
+    def test_order_of_handlers_is_the_priority_without_fair(self):
         queues = self.new_types(80)
         for n in 79, 75, 44, 45, 46, 5, 0:
             self.push(range(10 * n, 10 * n + 3), ["sleep", 0.06], queue=list(queues)[n])  # Slow jobs are not popped ahead.
-        with self.agent(queues, concurrency=1):
+        with self.agent(queues, concurrency=1, fair=False):
             self.until(lambda: len(self.seen("call")) == 21)
 
         # While a limited handler's job runs, later queues may get the pop that follows it.
@@ -76,39 +76,39 @@ class ManyTypes(TypesCase):
         queues[names[41]] = {"batch": 20}
         for n in 15, 25, 41, 70:
             self.push(range(20), ["gate", self.gate], queue=names[n])
-        with self.agent(queues, concurrency=8):
-            self.until(lambda: len(self.seen("call")) == 8)
-            self.assertEqual([len(self.seen("call", queue=names[n])) for n in (15, 25, 41, 70)], [1, 2, 1, 4])
+        with self.agent(queues, concurrency=30):
+            self.until(lambda: len(self.seen("call")) == 24)
+            self.assertEqual([len(self.seen("call", queue=names[n])) for n in (15, 25, 41, 70)], [1, 2, 1, 20])
             self.open_gate()
             self.until(lambda: sum(self.seen("call", "size")) == 80)
         self.assertEqual([max(self.seen("call", "running", queue=names[n])) for n in (15, 25)], [1, 2])
         self.assertEqual(self.seen("call", "size", queue=names[41]), [20])
 
-    def test_fair_runner_serves_neighbours_alike(self):
+    def test_runner_serves_neighbours_alike(self):
         queues = self.new_types(300)
         served = [list(queues)[n] for n in (4, 6, 299)]
         for queue in served:
             self.push(range(100), ["sleep", 0.06], queue=queue)
-        with self.agent(queues, concurrency=1, fair=True):
-            self.until(lambda: len(self.seen("call")) >= 60)
+        with self.agent(queues, concurrency=1):
+            self.until(lambda: len(self.seen("call")) >= 12)
+        self.assertEqual(self.seen("call", "queue")[:12], served * 4)
 
-        # By chance, a queue gets fewer than 3 of 60 turns once in 70 million times.
-        self.assertGreaterEqual(min(map(self.seen("call", "queue")[:60].count, served)), 3)
-
-    def test_fair_runner_does_not_ask_all_empty_queues_before_each_call(self):
+    def test_runner_does_not_ask_all_empty_queues_before_each_call(self):
         queues = {name: {"batch": 2 + n} for n, name in enumerate(self.new_types(12))}
         for queue in list(queues)[::2]:
-            self.push(range(300), ["sleep", 0.01], queue=queue)
-        with self.agent(queues, concurrency=1, fair=True):
-            self.until(lambda: len(self.seen("call")) >= 40)
+            self.push(range(600), queue=queue)
+        with self.agent(queues, concurrency=1):
+            self.until(lambda: self.seen("call"))
+            began = time.monotonic()
+            self.until(lambda: sum(self.seen("call", "size")) == 3600)
 
-        # No two queues share a pop. A call takes fewer than two pops, or seven if the empty queues always come first.
-        self.assertLess(self.pops_and_waits(), 3 * len(self.seen("call")))
+        # No two queues share a pop. Each empty pop earns a rest of 10 ms. Without that, a call would take seven pops.
+        self.assertLess(self.pops_and_waits(), len(self.seen("call")) + 100 * (time.monotonic() - began) + 150)
 
-    def test_limited_handlers_do_not_crowd_out_a_fair_runners_others(self):
+    def test_limited_handlers_do_not_crowd_out_the_others(self):
         queues = self.new_types(100)
         for queue in queues:
             self.push(range(40), ["sleep", 0.06], queue=queue)
-        with self.agent(queues, concurrency=1, fair=True):
-            self.until(lambda: len(self.seen("call")) >= 30)
-        self.assertGreaterEqual(sum(not queues[queue] for queue in self.seen("call", "queue")[:30]), 12)
+        with self.agent(queues, concurrency=1):
+            self.until(lambda: len(self.seen("call")) >= 20)
+        self.assertEqual(self.seen("call", "queue")[:20], list(queues)[:20])

@@ -44,6 +44,6 @@ async function together(batch) {
 
 const configs = servers.map((server) => server.split(':')).map(([host, port]) => ({ host, port: Number(port) }));
 const handlers = { [queue]: single, [`${queue}_fragile`]: single, [`${queue}_batch`]: { batch: 8, handler: together }, shared: single };
-const runner = new Runner(configs, handlers, { concurrency: 4, fair: true });
+const runner = new Runner(configs, handlers, { concurrency: 4 });
 runner.stopOnSignals();
 await runner.run();

@@ -102,7 +102,7 @@ async def work_async(owner):
 
 Class, handler = (Runner, work) if queue == "threads" else (AsyncRunner, work_async)
 handlers = {queue: handler, f"{queue}_fragile": handler, f"{queue}_batch": Handler(handler, batch=8), "shared": handler}
-runner = Class(f"host={hosts} port={ports}", handlers, concurrency=4, fair=True, orm=make_orm())
+runner = Class(f"host={hosts} port={ports}", handlers, concurrency=4, orm=make_orm())
 runner.stop_on_signals()
 if queue == "threads":
     runner.run()

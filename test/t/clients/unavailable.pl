@@ -21,7 +21,7 @@ foreach my $agent (qw(threads asyncio node))
 	local $ENV{QLOG_AGENT} = $agent;
 
 	# asyncio shares all but its calls and hooks with the threads.
-	my @selection = $agent eq 'asyncio' && !is_full_run() ? qw(-k ahead -k step) : ();
+	my @selection = $agent eq 'asyncio' && !is_full_run() ? qw(-k ahead -k step -k success) : ();
 	QlogPackages::suite_ok($agent, 'python3', "$ENV{TEST_INPUTS}/test/clients/cases/main.py", @selection, 'unavailable');
 }
 $node->stop;

@@ -60,8 +60,8 @@ class Runner {
     if (!checkFlag('skipWaits', skipWaits) && (events != null || replay)) {
       throw new TypeError('events and replay need skipWaits: true');
     }
-    const waiting = new Set();
-    const mode = skipWaits ? hurriedMode(toEvents(events), waiting, replay) : RUNNER_MODE;
+    const stuck = { waiting: new Set() };
+    const mode = skipWaits ? hurriedMode(toEvents(events), stuck, replay) : RUNNER_MODE;
     const limitMs = milliseconds('timeout', timeout) || undefined; // Zero means no limit too.
     if (this.#runs.isStopped) throw new Error('a runner that was stopped cannot drain its queues');
     if (this.#plan.settings.queues.length === 0) return;
@@ -70,7 +70,7 @@ class Runner {
     const settings = { ...this.#plan.settings, wait: '20 ms' };
     await this.#runs.start({ ...this.#plan, settings, mode, schedules: [] }, async (run) => {
       const seen = { limits: '' };
-      const drained = untilEmpty(run, waiting, seen).finally(() => run.stop());
+      const drained = untilEmpty(run, stuck, seen).finally(() => run.stop());
       if (await endsWithin(Promise.allSettled([drained]), limitMs)) return drained;
       run.stopAtOnce();
       const held = seen.limits && `; jobs are held back by ${seen.limits}`;

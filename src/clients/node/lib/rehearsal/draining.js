@@ -102,10 +102,10 @@ async function holdingLimits({ services: { settings } }, statements) {
 /**
  * Returns when no job is running or due, or the run stops.
  * @param {Run} run
- * @param {Set<string>} waiting The messages that wait for an event without a timeout.
+ * @param {import('./hurrying').Stuck} stuck
  * @param {{ limits: string }} seen Gets the limits that held jobs back at the last look.
  */
-async function untilEmpty(run, waiting, seen) {
+async function untilEmpty(run, stuck, seen) {
   const { log, servers, stopping } = run.services;
   const statements = new OwnStatements(run.services);
   await statements.query('', []); // That connects, so the features of the server are known.
@@ -115,8 +115,10 @@ async function untilEmpty(run, waiting, seen) {
   let { accepted } = run.slots;
   let activeAt = monotonicMs();
   for (let polls = 1; !stopping.aborted; polls++) {
+    // A job that is always refused never ends, so the test gets the refusal and not a timeout.
+    if (stuck.refusal) throw stuck.refusal;
     try {
-      if (await drainStep(run, statements, waiting)) break;
+      if (await drainStep(run, statements, stuck.waiting)) break;
     } catch (error) {
       if (isPermanent(error)) throw error;
       if (!stopping.aborted) log('trying again:', error);

@@ -8,6 +8,15 @@ const { RUNNER_MODE } = require('../run/mode');
 /** @typedef {import('../db/journal').Entry} Entry */
 /** @typedef {Map<string, string>} Events The JSON of each event's payload, by its name. */
 
+/**
+ * What the calls of a drain() that skips waits tell the loop that waits for its end.
+ * @typedef {object} Stuck
+ * @property {Set<string>} waiting The jobs whose last call has ended in a wait without a timeout.
+ * @property {unknown} [refusal] The error of a job that keeps being refused.
+ */
+
+const REFUSALS_MAX = 16; // of one job
+
 /** @type {Entry} */
 const SLEPT = { state: 'done', result: null };
 
@@ -58,11 +67,14 @@ function replayer(replay) {
 /**
  * Returns the mode of a drain() that skips waits.
  * @param {Events} events
- * @param {Set<string>} waiting Gets the jobs whose last call has ended in a wait without a timeout.
+ * @param {Stuck} stuck
  * @param {boolean} replay
  * @returns {import('../run/mode').Mode}
  */
-function hurriedMode(events, waiting, replay) {
+function hurriedMode(events, stuck, replay) {
+  const { waiting } = stuck;
+  /** @type {Map<string, number>} By message id. */
+  const refusals = new Map();
   const afterReplay = replayer(replay);
 
   /** The server still sees each sleep and wait, so that it checks their arguments. */
@@ -102,6 +114,13 @@ function hurriedMode(events, waiting, replay) {
   return {
     ...RUNNER_MODE,
     skipsWaits: true,
+    noteRefusal(messages, error) {
+      for (const { message_id: id } of messages) {
+        const count = (refusals.get(id) ?? 0) + 1;
+        refusals.set(id, count);
+        if (count >= REFUSALS_MAX) stuck.refusal ??= error;
+      }
+    },
     newJournal({ servers }, lease, id) {
       waiting.delete(id);
       return new HurriedJournal(servers, lease, id);

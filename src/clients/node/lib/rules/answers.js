@@ -2,7 +2,7 @@
 'use strict';
 
 const { Blameless, Reject, Snooze, StepFailed, Suspension, Unavailable } = require('./errors');
-const { isServerConflict, lacksExtension, someCause } = require('./errors');
+const { lacksExtension, someCause, stateForServer } = require('./errors');
 
 /**
  * @typedef {object} Failure
@@ -16,14 +16,13 @@ const { isServerConflict, lacksExtension, someCause } = require('./errors');
 /** @typedef {{ seconds: number, onlyPartition: boolean }} BackOff What Unavailable asks for. */
 
 /**
- * A release costs no attempt. A nack costs one, and a reject makes a dead letter. After a
- * conflict, queue_fail decides: mostly the job waits for free, as after a release.
- * queue_back_off does the same for an unavailable service.
+ * A release costs no attempt. A nack costs one, and a reject makes a dead letter. After a conflict
+ * or a refused push, queue_fail decides: mostly the job waits for free, as after a release.
  * @typedef {{ kind: 'release', cause: 'snooze', delay: string }
  *   | { kind: 'release', cause: 'pause' }
  *   | { kind: 'release', cause: 'unavailable', backOff: BackOff }
  *   | { kind: 'release', cause: 'suspension', suspension: Suspension }
- *   | { kind: 'release', cause: 'conflict' }
+ *   | { kind: 'release', cause: 'conflict', state: string }
  *   | { kind: 'release', cause: 'cancelled' | 'blameless', delay?: string }
  *   | { kind: 'nack' | 'reject', cause: 'error' }} Answer
  */
@@ -46,8 +45,9 @@ function isFinal(error) {
 function answerFor(failure) {
   const { error, isCancelled, isBlameless, serverConflicts, skipsWaits } = failure;
   if (error instanceof Unavailable) {
-    // With 0, the server makes its shortest pause.
-    const backOff = { seconds: skipsWaits ? 0 : error.seconds, onlyPartition: error.onlyPartition };
+    // A drain() that skips waits could not end a pause of the whole queue, so it asks for none.
+    const { seconds, onlyPartition } = skipsWaits ? { seconds: 0, onlyPartition: true } : error;
+    const backOff = { seconds, onlyPartition };
     return { kind: 'release', cause: 'unavailable', backOff };
   }
   if (error instanceof Snooze && /^\s*infinity\s*$/i.test(error.delay)) {
@@ -63,9 +63,8 @@ function answerFor(failure) {
   if (lacksExtension(error) && !(error instanceof Reject)) {
     return { kind: 'release', cause: 'blameless', delay: EXTENSION_DELAY };
   }
-  if (serverConflicts && !isFinal(error) && isServerConflict(error)) {
-    return { kind: 'release', cause: 'conflict' };
-  }
+  const state = stateForServer(error, serverConflicts);
+  if (state && !isFinal(error)) return { kind: 'release', cause: 'conflict', state };
   return { kind: isFinal(error) ? 'reject' : 'nack', cause: 'error' };
 }
 

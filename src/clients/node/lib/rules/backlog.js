@@ -57,7 +57,7 @@ class Lane {
     if (!this.#hasStarted) return mayHaveExpired && this.lease.isStale(now);
 
     // A lease is stale if it was popped a while ago. If no slot is free either, the rest of this
-    // lane would keep more urgent messages from being popped.
+    // lane would keep the messages of others from being popped.
     const holdsUpOthers = this.lease.isStale(now) && freeSlots === 0;
     // `halted` is set once an ordered message has gone back. The rest must not overtake its retry.
     return this.halted !== undefined || mayHaveExpired || holdsUpOthers;

@@ -12,6 +12,11 @@ const POP_MAX = 1000;
 const WAITING_BYTES_MAX = 8 << 20;
 const UNACKED_MAX = 4000;
 const SEPARATE_POPS_MAX = 4; // With more, quiet queues share a pop.
+const SHORT_LIST = 32; // queues in a pop that is likely to deliver, as each name costs time
+
+// After a look that finds nothing in them, the quiet queues rest for far longer than it has cost.
+const REST_PER_QUEUE_MS = 0.1; // for each that a pop has named
+const REST_PER_EMPTY_POP_MS = 10;
 
 /** Counts the calls that took less than a horizon, in the current horizon and in the last. */
 class Throughput {
@@ -88,18 +93,23 @@ function roomFor({ freeSlots, unacked, waiting, ahead, owesRefusal }, policies) 
  * Returns the size of a pop from a group of queues, which agree in their batch.
  * @param {Policy[]} group
  * @param {number} wanted
+ * @param {number} [slowMax] The most that a slow queue may give.
  */
-function popSize(group, wanted) {
+function popSize(group, wanted, slowMax = Infinity) {
+  const most = group.every(({ isQuick }) => isQuick) ? Infinity : slowMax;
   // A batch comes whole, however few slots are free.
-  return group[0].batch ?? Math.min(Math.max(wanted, 1), ...group.map(({ places }) => places));
+  return (
+    group[0].batch ?? Math.min(Math.max(wanted, 1), most, ...group.map(({ places }) => places))
+  );
 }
 
 /**
  * Divides the queues into groups that one pop can name, and keeps their order. A pop has one size,
- * so only neighbours with the same batch and without a concurrency of their own go together.
+ * so only neighbours with the same batch go together, and none with its own concurrency or a probe.
  * @param {Policy[]} policies
+ * @param {number} [slowMax] If there is one, slow queues do not shrink the pops of the others.
  */
-function popGroups(policies) {
+function popGroups(policies, slowMax = Infinity) {
   /** @type {Policy[][]} */
   const groups = [];
   for (const policy of policies) {
@@ -108,42 +118,60 @@ function popGroups(policies) {
       group !== undefined &&
       group[0].batch === policy.batch &&
       group[0].places === Infinity &&
-      policy.places === Infinity;
+      policy.places === Infinity &&
+      (slowMax === Infinity || group[0].isQuick === policy.isQuick);
     if (fits) group.push(policy);
     else groups.push([policy]);
   }
   return groups;
 }
 
-/**
- * Gives each queue with a probe a group of its own, so that the others keep the size of their pops.
- * @param {Policy[]} group
- * @param {boolean | undefined} fair The probes then go first, or the others could starve them.
- */
-function splitOffProbes(group, fair) {
-  const probed = group.filter(({ isProbed }) => isProbed);
-  if (probed.length === 0) return [group];
-  return popGroups(fair ? [...probed, ...group.filter(({ isProbed }) => !isProbed)] : group);
-}
-
 /** The queues that have delivered, and that no pop has found empty since. Others are quiet. */
 class BusyQueues {
   /** @type {Set<Policy>} */
-  #busy = new Set();
+  all = new Set();
+  #restEndsAt = -Infinity;
+  /** The last pop has passed no empty queue, and no look is owed. */
+  #expectsHit = false;
+  /** The round has all queues. */
+  #isLooking = true;
 
   /**
+   * A pop tries its queues in order, so those before the delivering one are empty.
    * @param {Policy[]} asked
    * @param {Policy | undefined} delivering
-   * @param {boolean} isInOrder The pop has found the queues before the delivering one empty.
+   * @param {number} now
    */
-  notePop(asked, delivering, isInOrder) {
-    if (delivering === undefined || isInOrder) {
-      for (const policy of asked) {
-        if (policy === delivering) break;
-        this.#busy.delete(policy);
-      }
+  notePop(asked, delivering, now) {
+    const empty = delivering ? asked.slice(0, asked.indexOf(delivering)) : asked;
+    for (const policy of empty) this.all.delete(policy);
+    if (delivering && !this.all.has(delivering)) {
+      this.all.add(delivering);
+      this.#restEndsAt = -Infinity; // The quiet queues behind it have not been asked.
+    } else if (empty.length > 0 && this.#isLooking) {
+      const restMs = asked.length * REST_PER_QUEUE_MS + (delivering ? 0 : REST_PER_EMPTY_POP_MS);
+      this.#restEndsAt = Math.max(this.#restEndsAt, now) + restMs;
     }
-    if (delivering) this.#busy.add(delivering);
+    this.#expectsHit = empty.length === 0 && this.#restEndsAt === -Infinity;
+  }
+
+  /**
+   * Yields the queues to ask, and if they are empty, those to ask then.
+   * In a rotation the empty queues come first, so each pop would pay for all of them. While they
+   * rest, they are asked only if no busy queue delivers.
+   * @param {Policy[]} policies
+   * @param {number} now
+   */
+  *rounds(policies, now) {
+    this.#isLooking = false;
+    if (now < this.#restEndsAt) {
+      yield policies.filter((policy) => this.all.has(policy)).slice(0, SHORT_LIST);
+    } else if (this.#expectsHit && policies.length > SHORT_LIST) {
+      yield policies.slice(0, SHORT_LIST);
+    }
+    this.#isLooking = true;
+    this.#restEndsAt = -Infinity;
+    yield policies;
   }
 
   /**
@@ -159,7 +187,7 @@ class BusyQueues {
     let mayJoinLast = false;
     for (const group of groups) {
       // A batch must come whole.
-      const mayJoin = group[0].batch === undefined && !group.some((each) => this.#busy.has(each));
+      const mayJoin = group[0].batch === undefined && !group.some((each) => this.all.has(each));
       if (mayJoin && mayJoinLast) joined[joined.length - 1].push(...group);
       else joined.push([...group]);
       mayJoinLast = mayJoin;
@@ -168,49 +196,4 @@ class BusyQueues {
   }
 }
 
-/** The order in which the groups are asked. It changes only with the option fair. */
-class GroupOrder {
-  #groups;
-  /** @type {Set<Policy[]>} They had nothing at their last turn, and so sit out the next. */
-  #resting = new Set();
-
-  /** @param {Policy[][]} groups */
-  constructor(groups) {
-    this.#groups = groups;
-  }
-
-  /** Returns all groups. Those that rest are asked only if no other delivers. */
-  list() {
-    if (this.#resting.size === 0) return this.#groups;
-    const rests = (/** @type {Policy[]} */ group) => this.#resting.has(group);
-    return [...this.#groups.filter((group) => !rests(group)), ...this.#groups.filter(rests)];
-  }
-
-  /**
-   * Gives the turn to the group after the one that has delivered. So busy groups have equal shares,
-   * and an empty one costs a pop in every second round.
-   * @param {Policy} delivering
-   */
-  passTurn(delivering) {
-    const index = this.#groups.findIndex((group) => group.includes(delivering));
-    const passed = this.#groups.splice(0, index + 1);
-    this.#groups.push(...passed);
-    for (const group of passed) {
-      // A queue that is at its own concurrency was not asked, and may well have messages.
-      const wasEmpty = !this.#resting.has(group) && group !== passed[index] && group[0].places > 0;
-      if (wasEmpty) this.#resting.add(group);
-      else this.#resting.delete(group);
-    }
-  }
-}
-
-module.exports = {
-  HORIZON_MS,
-  BusyQueues,
-  GroupOrder,
-  Throughput,
-  popGroups,
-  popSize,
-  roomFor,
-  splitOffProbes,
-};
+module.exports = { HORIZON_MS, BusyQueues, Throughput, popGroups, popSize, roomFor };

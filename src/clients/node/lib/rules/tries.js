@@ -3,7 +3,7 @@
 
 const { milliseconds, toInterval } = require('../time/durations');
 const { Reject, SQLSTATE, Snooze, Suspension } = require('./errors');
-const { isConflict, isServerConflict, lacksExtension, sqlstate } = require('./errors');
+const { isConflict, lacksExtension, sqlstate, stateForServer } = require('./errors');
 
 /**
  * @typedef {object} RetryRules
@@ -64,7 +64,7 @@ function toRetryRules(options, stepRetries) {
  * @param {boolean} serverConflicts
  */
 function isFailedTry(error, serverConflicts) {
-  if (serverConflicts && isServerConflict(error)) return false;
+  if (stateForServer(error, serverConflicts)) return false;
   const isAnswer = [Reject, Snooze, Suspension].some((Class) => error instanceof Class);
   const isLeaseLost = sqlstate(error) === SQLSTATE.leaseLost;
   return !(isAnswer || isLeaseLost || isConflict(error) || lacksExtension(error));

@@ -33,11 +33,26 @@ test('a job that is not to blame is released', () => {
   assert.equal(answer(new Error(), { isCancelled: true, isBlameless: true }), 'release cancelled');
 });
 
-test('a push to a paused queue costs no attempt', () => {
-  const paused = Object.assign(new Error('queue "mail" is paused'), { code: '55000' });
-  assert.equal(answer(paused), 'release conflict');
-  assert.equal(answer(new Error('query failed', { cause: paused })), 'release conflict');
+test('a push that qlog refuses for now waits, with or without serverConflicts', () => {
+  const pushes = {
+    53100: 'could not push to a queue',
+    53200: 'could not commit queue work',
+    53400: 'queue "mail" is full',
+    55000: 'queue "mail" is paused',
+  };
+  for (const [code, message] of Object.entries(pushes)) {
+    const refused = Object.assign(new Error(message), { code });
+    const wrapped = Object.assign(new Error('query failed', { cause: refused }), { code: 'MINE' });
+    for (const error of [refused, wrapped]) {
+      for (const serverConflicts of [true, false]) {
+        assert.equal(answer(error, { serverConflicts }), `release conflict ${code}`);
+      }
+    }
+    assert.equal(answer(new Error(message)), 'nack error');
+  }
   assert.equal(answer(withCode('55000')), 'nack error');
+  const tooLarge = Object.assign(new Error('size exceeds temp_file_limit'), { code: '53400' });
+  assert.equal(answer(tooLarge), 'nack error');
 });
 
 test('a snooze keeps its delay, whatever else has happened', () => {
@@ -46,10 +61,11 @@ test('a snooze keeps its delay, whatever else has happened', () => {
 });
 
 test('a conflict is left to the server, also from below an ORM', () => {
-  const wrapped = new Error('query failed', { cause: withCode('40P01') });
-  for (const error of [wrapped, ...['40001', '55P03', '53400'].map(withCode)]) {
-    assert.equal(answer(error), 'release conflict');
-    assert.equal(answer(error, { serverConflicts: false }), 'nack error');
+  for (const code of ['40001', '40P01', '55P03', '53100', '53200']) {
+    for (const error of [withCode(code), new Error('query failed', { cause: withCode(code) })]) {
+      assert.equal(answer(error), `release conflict ${code}`);
+      assert.equal(answer(error, { serverConflicts: false }), 'nack error');
+    }
   }
 });
 

@@ -82,9 +82,32 @@ test('quiet neighbours share a pop of the smallest size, and busy ones have thei
     busy.joinQuiet(groups).map((group) => `${group.length} of size ${popSize(group, 10)}`);
   const quiet = ['6 of size 2', '1 of size 500', '1 of size 10'];
   assert.deepEqual(pops(), quiet);
-  busy.notePop(policies.slice(0, 6), policies[4], true);
+  busy.notePop(policies.slice(0, 6), policies[4], 0);
   assert.deepEqual(pops(), ['4 of size 2', '2 of size 10', '1 of size 500', '1 of size 10']);
-  busy.notePop(policies.slice(4, 6), undefined, true);
+  busy.notePop(policies.slice(4, 6), undefined, 0);
   assert.deepEqual(pops(), quiet);
   assert.equal(pops(popGroups(policies.slice(0, 4))).length, 4, 'a few pops stay apart');
+});
+
+test('quiet queues rest after a look that finds nothing new', () => {
+  const [policies, busy] = [Array.from({ length: 1001 }, () => policy()), new BusyQueues()];
+  const sizesOfRounds = (now) => Array.from(busy.rounds(policies, now), ({ length }) => length);
+  busy.notePop(policies, policies[1000], 0);
+  assert.deepEqual(sizesOfRounds(0), [1001]);
+  busy.notePop(policies, policies[1000], 0);
+  assert.deepEqual(sizesOfRounds(99), [1, 1001]);
+  busy.notePop(policies, policies[1000], 1000);
+  assert.deepEqual(sizesOfRounds(1101), [1001]);
+  busy.notePop(policies, policies[1000], 2000);
+  busy.notePop(policies, policies[500], 2000);
+  assert.deepEqual(sizesOfRounds(2000), [1001]);
+  busy.notePop(policies, policies[0], 3000);
+  assert.deepEqual(sizesOfRounds(3000), [32, 1001], 'a short list follows a pop without a miss');
+});
+
+test('a slow queue does not shrink the pops of others', () => {
+  const policies = [true, true, false, true].map((isQuick) => Object.assign(policy(), { isQuick }));
+  const sizes = (slowMax) =>
+    popGroups(policies, slowMax).map((group) => popSize(group, 50, slowMax));
+  assert.deepEqual([sizes(Infinity), sizes(2)], [[50], [50, 2, 50]]);
 });

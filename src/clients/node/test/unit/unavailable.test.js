@@ -5,7 +5,7 @@ const assert = require('node:assert/strict');
 const { test } = require('node:test');
 const { Snooze, Unavailable } = require('../..');
 const { fullReason } = require('../../lib/rules/errors');
-const { splitOffProbes } = require('../../lib/rules/pop_size');
+const { popGroups } = require('../../lib/rules/pop_size');
 const { Probes } = require('../../lib/rules/probes');
 const { Refusal, Refusals } = require('../../lib/rules/refusals');
 const { leaseOf, messagesIn, policy } = require('./support');
@@ -118,12 +118,10 @@ test('after three refused probes, all slots try once', () => {
 
 test('a probe does not shrink the pops of other queues', () => {
   const group = [policy(), policy(), policy(), policy()];
-  const split = (fair) =>
-    splitOffProbes(group, fair).map((part) => part.map((each) => group.indexOf(each)));
-  assert.deepEqual(split(false), [[0, 1, 2, 3]]);
+  const sizes = () => popGroups(group).map(({ length }) => length);
+  assert.deepEqual(sizes(), [4]);
   group[1].probePlaces = 1;
-  assert.deepEqual(split(false), [[0], [1], [2, 3]]);
-  assert.deepEqual(split(true), [[1], [0, 2, 3]]);
+  assert.deepEqual(sizes(), [1, 1, 2]);
 });
 
 test('pops wait for the answer, and one that overtakes it goes back', () => {

@@ -7,7 +7,7 @@ const { Producer, Runner, Snooze, Unavailable } = require('../..');
 const { toLog } = require('../../lib/call/log');
 const { toJson } = require('../../lib/db/json');
 const { messageArguments } = require('../../lib/producer');
-const { isServerConflict, sqlstate } = require('../../lib/rules/errors');
+const { sqlstate, stateForServer } = require('../../lib/rules/errors');
 
 const runner = (options, handler = {}) =>
   new Runner({}, { q: { handler() {}, ...handler } }, options);
@@ -107,5 +107,5 @@ test('the default log has stacks and causes, but no other member of an error', (
 test("the SQLSTATE is found below Sequelize's error", () => {
   const parent = Object.assign(new Error('the queue is full'), { code: '53400' });
   const error = Object.assign(new Error(parent.message), { parent });
-  assert.deepEqual([sqlstate(error), isServerConflict(error)], ['53400', true]);
+  assert.deepEqual([sqlstate(error), stateForServer(error, true)], ['53400', '53400']);
 });

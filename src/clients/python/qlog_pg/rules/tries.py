@@ -13,9 +13,9 @@ from .errors import (
     class_and_text,
     is_conflict,
     is_from_function,
-    is_server_conflict,
     lacks_extension,
     sqlstate,
+    state_for_server,
 )
 
 NO_LIMIT = -1
@@ -100,7 +100,7 @@ def counts_as_try(error: BaseException, server_conflicts: bool) -> bool:
     """Has a step failed with this error? The others are decisions, or no fault of the step."""
     if not isinstance(error, Exception) or isinstance(error, (Reject, Snooze, Blameless)):
         return False
-    if server_conflicts and is_server_conflict(error):
+    if state_for_server(error, server_conflicts) is not None:
         return False
     return not (is_conflict(error) or sqlstate(error) == LEASE_LOST or lacks_extension(error))
 

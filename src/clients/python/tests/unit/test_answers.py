@@ -27,20 +27,35 @@ def test_answer_for(error, facts, answer):
     assert answer_for(error, **facts) == answer
 
 
-@pytest.mark.parametrize("state", ["40001", "40P01", "55P03", "53400", "55000"])
+@pytest.mark.parametrize("state", ["40001", "40P01", "55P03", "53100", "53200"])
 def test_a_conflict_is_left_to_the_server(state):
-    error = with_state(state, 'queue "mail" is paused')
+    error = with_state(state)
     assert answer_for(error) == Answer("conflict", full_reason(error), sqlstate=state)
     assert answer_for(error, server_conflicts=False) == Answer("nack", full_reason(error))
 
 
-def test_a_push_to_a_paused_queue_is_known_by_its_state_and_its_words():
+@pytest.mark.parametrize("server_conflicts", [True, False])
+@pytest.mark.parametrize(
+    "state, words",
+    [
+        ("53100", "could not push to a queue"),
+        ("53200", "could not commit queue work"),
+        ("53400", 'queue "mail" is full'),
+        ("55000", 'queue "mail" is paused'),
+    ],
+)
+def test_a_push_that_qlog_refuses_for_now_waits(state, words, server_conflicts):
     wrapper = RuntimeError("could not send")
-    wrapper.__cause__ = with_state("55000", 'queue "mail" is paused')
-    answer = answer_for(wrapper)
-    assert (answer.sqlstate, 'queue "mail" is paused' in answer.detail) == ("55000", True)
+    wrapper.__cause__ = with_state(state, words)
+    for error in wrapper, wrapper.__cause__:
+        answer = answer_for(error, server_conflicts=server_conflicts)
+        assert (answer.kind, answer.sqlstate, words in answer.detail) == ("conflict", state, True)
+    assert answer_for(ValueError(words)).kind == "nack"
+
+
+def test_other_errors_with_the_state_of_a_refused_push_count():
     assert answer_for(with_state("55000")).kind == "nack"
-    assert answer_for(ValueError('queue "mail" is paused')).kind == "nack"
+    assert answer_for(with_state("53400", "size exceeds temp_file_limit")).kind == "nack"
 
 
 def test_snooze():

@@ -103,14 +103,35 @@ def test_quiet_neighbours_share_a_pop_of_the_smallest_size():
 
 def test_a_queue_has_its_own_size_until_it_is_found_empty():
     busy = BusyQueues()
-    busy.note_pop("abcefgh", ["g"])
+    busy.note_pop("abcefgh", "g", now=0)
     assert joined(busy) == [("abcef", 2), ("gh", 10)]
-    busy.note_pop("abcef", ["a"])
+    busy.note_pop("abcef", "a", now=0)
     assert joined(busy) == [("a", 10), ("bcef", 2), ("gh", 10)]
-    busy.note_pop("a", [])
-    busy.note_pop("gh", ["h"])
-    busy.note_pop("gh", [])
+    busy.note_pop("a", None, now=0)
+    busy.note_pop("gh", "h", now=0)
+    busy.note_pop("gh", None, now=0)
     assert joined(busy) == [("abcefgh", 2)]
+
+
+def test_quiet_queues_rest_after_a_look_that_finds_nothing_new():
+    queues, busy = [f"q{n}" for n in range(1001)], BusyQueues()
+
+    def sizes_of_rounds(now):
+        return [len(each) for each in busy.rounds(queues, now)]
+
+    busy.note_pop(queues, "q1000", now=0)
+    assert sizes_of_rounds(0) == [1001]
+    busy.note_pop(queues, "q1000", now=0)
+    assert sizes_of_rounds(0.099) == [1, 1001]
+    busy.note_pop(queues, "q1000", now=1)
+    assert sizes_of_rounds(1.101) == [1001]
+    busy.note_pop(queues, "q1000", now=2)
+    busy.note_pop(queues, "q500", now=2)
+    assert sizes_of_rounds(2) == [1001]
+
+    # A short list follows a pop without a miss.
+    busy.note_pop(queues, "q0", now=3)
+    assert sizes_of_rounds(3) == [32, 1001]
 
 
 def test_a_few_pops_stay_apart():

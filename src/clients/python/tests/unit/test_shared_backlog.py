@@ -16,7 +16,8 @@ def backlog(monkeypatch):
     monkeypatch.setattr(shared_backlog, "GATHER", 20)
     monkeypatch.setattr("qlog_pg.rules.backlog.PATIENCE", 60)
     handlers = {"q": SimpleNamespace(concurrency=None, batch=None)}
-    return shared_backlog.SharedBacklog(SimpleNamespace(handlers=handlers, concurrency=8), Mode())
+    settings = SimpleNamespace(handlers=handlers, concurrency=8, fair=False)
+    return shared_backlog.SharedBacklog(settings, Mode())
 
 
 def pop(backlog, partitions):

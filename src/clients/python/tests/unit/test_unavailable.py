@@ -84,7 +84,7 @@ def test_nothing_of_the_queue_starts():
     bench.pop("b1 b2")
     assert bench.work_off(refusing("-1")) == ["-1", "-3"]
     assert bench.answers() == [
-        ("conflict", "-1"),
+        ("back_off", "-1"),
         ("release", "-2 a1"),
         ("release", "b1 b2"),
         ("ack", "-3"),
@@ -120,7 +120,7 @@ def test_the_rest_of_a_halved_batch_goes_back():
     bench.pop("-1 -2 -3 -4", batch=True)
     calls = bench.work_off(lambda ids: NACK if len(ids) == 4 else refuse(ids))
     assert calls == ["-1 -2 -3 -4", "-1 -2"]
-    assert bench.answers() == [("conflict", "-1 -2"), ("release", "-3 -4")]
+    assert bench.answers() == [("back_off", "-1 -2"), ("release", "-3 -4")]
 
 
 def test_a_pop_that_overtakes_the_answer_goes_back():

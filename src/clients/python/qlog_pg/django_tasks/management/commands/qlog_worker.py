@@ -46,12 +46,7 @@ class Command(BaseCommand):  # type: ignore[misc]
     help = "Runs tasks until SIGTERM or SIGINT."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
-        parser.add_argument(
-            "queues",
-            nargs="*",
-            metavar="QUEUE",
-            help="the most urgent first; by default all QUEUES",
-        )
+        parser.add_argument("queues", nargs="*", metavar="QUEUE", help="by default all QUEUES")
         parser.add_argument("--backend", default="default", help="its name in TASKS")
         parser.add_argument(
             "--concurrency", type=int, metavar="N", help="the number of tasks that run at once"
