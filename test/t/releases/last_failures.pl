@@ -60,8 +60,7 @@ is($node->sql(q{select count(*) from queue_pop('hooks', 9)}), 0, 'the refused ke
 $node->sql('call refuse(40)');
 is($node->sql($first_hook), $refused, 'further refusals cost nothing');
 $node->sql(q{select queue_end_back_off('hooks')});
-is($node->sql(q{select string_agg(payload::text, ' ') from queue_pop('hooks', 9, auto_ack => true)}), '1', 'the job runs once its receiver is mended');
-is($node->sql(q{select string_agg(payload::text, ' ') from queue_pop('hooks', 9, auto_ack => true)}), '2 3', 'and the others in order');
+is($node->sql(q{select string_agg(payload::text, ' ') from queue_pop('hooks', 9, auto_ack => true)}), '1 2 3', 'a mended receiver gets its jobs in order');
 ok($node->poll_sql(q{do $$ begin perform queue_pop('line', 1000, auto_ack => true); end $$; select acked, dead from qlog_stat_queues where queue = 'line'}, '600|0'),
 	'the line is done');
 
