@@ -23,8 +23,8 @@ function inRotation(policies) {
 
 /**
  * Returns the most messages that a pop may take from a slow queue. There is a limit while a quick
- * queue is busy. The room of a pop then comes from the quick jobs, which also leave their slots free
- * between two pops. So many slow jobs would take every slot, and keep it.
+ * queue is busy. The room of a pop then comes from the quick jobs, which also leave their slots
+ * free between two pops. So many slow jobs would take every slot, and keep it.
  * @param {Set<Policy>} busy
  * @param {number} freeSlots
  * @param {number} slots

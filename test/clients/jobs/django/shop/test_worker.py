@@ -4,6 +4,7 @@ import os
 import pathlib
 import signal
 import subprocess
+import time
 from datetime import datetime, timedelta
 from unittest import mock
 
@@ -84,7 +85,22 @@ class Connections(WorkerTestCase):
             self.assertNotEqual(session(alias), kept)
 
 
+@task
+def slowly(text):
+    time.sleep(0.05)  # Quicker tasks would be popped ahead.
+    Note.objects.create(text=text)
+
+
 class Settings(WorkerTestCase):
+    def test_queues_take_turns_unless_fair_is_off(self):
+        for options, order in ({}, "ududu"), ({"fair": False}, "uuudd"):
+            Note.objects.all().delete()
+            for queue in ["default"] * 2 + ["urgent"] * 3:
+                slowly.using(queue_name=queue).enqueue(queue[0])
+            with with_options(concurrency=1, **options):
+                runner(queues=["urgent", "default"]).run_until_empty()
+            self.assertEqual("".join(Note.objects.filter(text__in=["u", "d"]).order_by("id").values_list("text", flat=True)), order)
+
     def test_retries(self):
         options = {"urgent": {"retry_limit": 1, "retry_delay": timedelta(hours=2), "ordered": True}}
         with with_options(retry_limit=5, queue_options=options):
