@@ -48,5 +48,5 @@ class Watching(WorkerTestCase):
             by_id = {span.context.span_id: span for span in exporter.get_finished_spans()}
             process = "request > send default > process default"
             self.assertEqual(
-                set(map(path, by_id.values())), {"request", "request > send default", process, f"{process} > step first"}
+                set(map(path, by_id.values())), {"request", "request > send default", process, f"{process} > step default"}
             )
