@@ -60,6 +60,9 @@ extern bool qlog_finish_unheld(const QlogQueue *queue, QlogName queue_name, cons
 extern void qlog_finish_own(const QlogQueue *queue, QlogName queue_name, const uint8 *ids, uint32 n, int64 due,
 							bool *found);
 
+/* Is the queue of a request dropped by this transaction? Its lock keeps others from doing so. */
+extern bool qlog_finish_queue_is_dropped(uint64 queue);
+
 /* Return the value of QcFinish.copied for a message that is removed for all groups, perhaps because a push replaces it. */
 extern uint8 qlog_finish_kind_of_removal(const QlogFinish *request, bool is_replaced);
 

@@ -7,9 +7,12 @@
 #include "miscadmin.h"
 #include "utils/builtins.h"
 
+#include "pg/catalog/list.h"
 #include "pg/catalog/partition.h"
 #include "pg/message/dead_letter.h"
+#include "pg/message/finish.h"
 #include "pg/shared/shmem.h"
+#include "pg/xact/stage_finish.h"
 
 void
 qlog_finish_dead_check(const QlogQueue *queue, QlogName name, const QlogCopy *copy, uint64 group)
@@ -63,8 +66,9 @@ dead_partition_name(uint64 id, char name[QLOG_NAME_MAX])
 	return (QlogName) {name, len};
 }
 
-void
-qlog_finish_dead_stage(const QlogQueue *queue, QlogName name, const QlogFinish *request)
+/* Stage the letter of a request, unless a later request has overridden it. */
+static void
+dead_stage_letter(const QlogQueue *queue, QlogName name, const QlogFinish *request)
 {
 	QlogTarget	side = {.queue = queue->id, .log = queue->log, .level = qlog_queue_level(queue)};
 	QcDead		dead = {.group = QC_NO_GROUP, .partition = request->partition, .position = request->position, .cause = QC_DEAD_REJECTED};
@@ -100,4 +104,21 @@ qlog_finish_dead_stage(const QlogQueue *queue, QlogName name, const QlogFinish *
 	qlog_fetch(&copy.loc, &message, &created_at);
 	qlog_dead_frame(&message, &dead, dead_partition_name(request->partition, partition), reason);
 	qlog_stage_letter(&dead, &side, &message);
+}
+
+void
+qlog_finish_dead_stage(void)
+{
+	QlogQueue	queue = {0};
+	QlogName	name = {0};
+
+	for (const QlogFinish *request = qlog_stage.finishes; request < qlog_stage.finishes + qlog_stage.nfinishes; request++)
+	{
+		CHECK_FOR_INTERRUPTS();
+		if (!request->dies || qlog_finish_queue_is_dropped(request->queue))
+			continue;
+		if (queue.id != request->queue)
+			name = qlog_list_get_locked(request->queue, &queue);
+		dead_stage_letter(&queue, name, request);
+	}
 }

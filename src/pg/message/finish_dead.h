@@ -9,12 +9,11 @@
 #define QLOG_MESSAGE_FINISH_DEAD_H
 
 #include "pg/message/copies.h"
-#include "pg/xact/stage_finish.h"
 
 /* Raise an error unless the group could keep this locked copy as a dead letter. */
 extern void qlog_finish_dead_check(const QlogQueue *queue, QlogName name, const QlogCopy *copy, uint64 group);
 
-/* At PRE_COMMIT, stage the letter of a request that makes one, unless a later request has overridden it. */
-extern void qlog_finish_dead_stage(const QlogQueue *queue, QlogName name, const QlogFinish *request);
+/* At PRE_COMMIT, stage the letters of the transaction's requests. Raises 55000 if it also acknowledges such a message. */
+extern void qlog_finish_dead_stage(void);
 
 #endif							/* QLOG_MESSAGE_FINISH_DEAD_H */
