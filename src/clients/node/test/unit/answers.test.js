@@ -33,7 +33,7 @@ test('a job that is not to blame is released', () => {
   assert.equal(answer(new Error(), { isCancelled: true, isBlameless: true }), 'release cancelled');
 });
 
-test('a push that qlog refuses for now waits, with or without serverConflicts', () => {
+test('a push that qlog refuses waits, with or without serverConflicts', () => {
   const pushes = {
     53100: 'could not push to a queue',
     53200: 'could not commit queue work',
