@@ -22,16 +22,15 @@ function inRotation(policies) {
 }
 
 /**
- * Returns the most messages that a pop may take from a slow queue. There is a limit while a quick
- * queue is busy. The room of a pop then comes from the quick jobs, which also leave their slots
- * free between two pops. So many slow jobs would take every slot, and keep it.
+ * Returns the most messages that a pop may take from a slow queue. While queues compete, that is
+ * half of the free slots. Otherwise it would take all slots that become free together, or that
+ * quick jobs leave free between two pops, and keep them.
  * @param {Set<Policy>} busy
  * @param {number} freeSlots
- * @param {number} slots
  */
-function slowPopMax(busy, freeSlots, slots) {
-  if (!busy.values().some(({ isQuick }) => isQuick)) return Infinity;
-  return Math.min(Math.max(freeSlots, 1), Math.ceil(slots / 2));
+function slowPopMax(busy, freeSlots) {
+  if (busy.size < 2 && !busy.values().some(({ isQuick }) => isQuick)) return Infinity;
+  return Math.max(Math.ceil(freeSlots / 2), 1);
 }
 
 module.exports = { inRotation, slowPopMax };

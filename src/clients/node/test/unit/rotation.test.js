@@ -28,11 +28,12 @@ test('waiting lanes count unless their queue is quick', () => {
   assert.equal(order({ s: slow, q: { isQuick: true, runningLanes: 2, lanes: 50 } }), 'qs');
 });
 
-test('beside a busy quick queue, a slow one gets free slots, and at most half', () => {
+test('while queues compete, a slow one gets half of the free slots', () => {
   const busy = (...kinds) => new Set(kinds.map((isQuick) => ({ isQuick })));
   assert.deepEqual(
-    [0, 3, 9].map((free) => slowPopMax(busy(false, true), free, 9)),
-    [1, 3, 5],
+    [0, 3, 9].map((free) => slowPopMax(busy(true), free)),
+    [1, 2, 5],
   );
-  assert.equal(slowPopMax(busy(false, false), 9, 9), Infinity);
+  assert.equal(slowPopMax(busy(false, false), 9), 5);
+  assert.equal(slowPopMax(busy(false), 9), Infinity);
 });

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from itertools import filterfalse
+from itertools import filterfalse, islice
 from typing import Iterable, Mapping, NamedTuple
 
 from .backlog import Lane
@@ -23,12 +23,11 @@ class Ranking(NamedTuple):
 
 
 class Rotation:
-    def __init__(self, queues: Iterable[str], slots: int) -> None:
+    def __init__(self, queues: Iterable[str]) -> None:
         # The queue that was served last is at the end. Only the start of a call counts, because the
         # messages of a pop may go back without having run.
         self._by_service = dict.fromkeys(queues)
         self._quick: set[str] = set()
-        self._half_of_slots = math.ceil(slots / 2)
 
     def note_start(self, queue: str) -> None:
         self._by_service[queue] = self._by_service.pop(queue)
@@ -51,13 +50,14 @@ class Rotation:
         return [*filterfalse(calls.__contains__, queues), *with_calls]
 
     def limit(self, places: Mapping[str, int], busy: Iterable[str], free: int) -> Mapping[str, int]:
-        """While a quick queue is among the `busy` ones, lower the places of the slow queues.
+        """While queues compete, let a pop from a slow one fill at most half of the free slots.
 
-        The room of a pop then comes from the quick jobs, which also leave their slots free between
-        two pops. So many slow jobs would take every slot, and keep it.
+        Otherwise it would take all slots that become free together, or that quick jobs leave free
+        between two pops, and keep them.
         """
-        if self._quick.isdisjoint(busy):
+        first_two = list(islice(busy, 2))
+        if len(first_two) < 2 and self._quick.isdisjoint(first_two):
             return places
-        most = min(max(free, 1), self._half_of_slots)
+        most = max(math.ceil(free / 2), 1)
         limits = dict.fromkeys(filterfalse(self._quick.__contains__, self._by_service), most)
         return limits | {queue: min(own, limits.get(queue, own)) for queue, own in places.items()}

@@ -14,7 +14,7 @@ def lanes(queues: str) -> list[Lane]:
 
 
 def test_fewest_running_first_then_served_longest_ago_then_as_listed():
-    rotation = Rotation("abcdef", slots=10)
+    rotation = Rotation("abcdef")
     for queue in "acbd":
         rotation.note_start(queue)
     assert rotation.order([], []) == list("efacbd")
@@ -22,16 +22,18 @@ def test_fewest_running_first_then_served_longest_ago_then_as_listed():
 
 
 def test_waiting_lanes_count_unless_their_queue_is_quick():
-    rotation = Rotation("qs", slots=10)
+    rotation = Rotation("qs")
     rotation.note_end("q", seconds=0.001)
     rotation.note_end("s", seconds=5)
     assert rotation.order(lanes("qss"), lanes("qqq")) == list("qs")
     assert rotation.order(lanes("qqs"), lanes("ss")) == list("qs")
 
 
-def test_beside_a_busy_quick_queue_a_slow_one_gets_free_slots_and_at_most_half():
-    rotation = Rotation("qs", slots=9)
+def test_while_queues_compete_a_slow_one_gets_half_of_the_free_slots():
+    rotation = Rotation("qs")
     rotation.note_end("q", seconds=0.001)
-    assert [rotation.limit({}, "qs", free) for free in (-20, 3, 9)] == [{"s": n} for n in (1, 3, 5)]
+    assert [rotation.limit({}, "qs", free) for free in (-20, 3, 9)] == [{"s": n} for n in (1, 2, 5)]
     assert rotation.limit({"s": 0, "q": 7}, "qs", free=9) == {"s": 0, "q": 7}
     assert rotation.limit({}, "s", free=9) == {}
+    assert rotation.limit({}, "q", free=9) == {"s": 5}
+    assert Rotation("ab").limit({}, "ab", free=9) == {"a": 5, "b": 5}
