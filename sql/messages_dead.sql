@@ -81,7 +81,35 @@ TABLE letters;
 SELECT queue_unsubscribe('stuck', 'audit');
 DELETE FROM qlog_messages WHERE queue = 'stuck';
 
--- What cannot become a letter is refused, and each hint leads on.
+-- The letter outlives a rename before or after it, and a push that replaces its message. Its group hands over no backlog.
+SELECT count(queue_push('moved', to_json(n), dedup_id => n::text)) FROM generate_series(1, 4) n;
+BEGIN;
+UPDATE qlog_messages SET state = 'dead' WHERE queue = 'moved' AND payload::text = '1';
+SELECT queue_subscribe('moved', 'heir'), queue_unsubscribe('moved', '');
+COMMIT;
+BEGIN;
+UPDATE qlog_messages SET state = 'dead' WHERE queue = 'moved' AND payload::text = '1';
+SELECT queue_rename('moved', 'renamed');
+UPDATE qlog_messages SET state = 'dead' WHERE queue = 'renamed' AND payload::text = '2';
+COMMIT;
+BEGIN;
+UPDATE qlog_messages SET state = 'dead' WHERE queue = 'renamed' AND payload::text IN ('3', '4');
+SELECT count(queue_push('renamed', to_json(10 * n), dedup_id => n::text, on_duplicate => 'replace')) FROM generate_series(3, 4) n;
+DELETE FROM qlog_messages WHERE queue = 'renamed' AND payload::text = '40';
+COMMIT;
+SELECT payload::text::int, state FROM qlog_messages WHERE queue = 'renamed' ORDER BY 1;
+
+-- A seek of the same transaction keeps it too, in either order.
+SELECT count(queue_push('renamed', to_json(n))) FROM generate_series(5, 6) n;
+BEGIN;
+UPDATE qlog_messages SET state = 'dead' WHERE queue = 'renamed' AND payload::text = '5';
+SELECT queue_seek('renamed', '', to_end => true);
+UPDATE qlog_messages SET state = 'dead' WHERE queue = 'renamed' AND payload::text = '6';
+COMMIT;
+SELECT payload::text::int, state FROM qlog_messages WHERE queue = 'renamed' ORDER BY 1;
+SELECT queue_drop('renamed');
+
+-- What cannot become a letter is refused.
 SELECT outcome($$SELECT queue_push('stuck', '1'); SELECT pg_temp.kill('{1}')$$);
 SELECT queue_push('stuck', '2', delay => '1 h') \gset
 SELECT outcome($$SELECT pg_temp.kill('{2}')$$);

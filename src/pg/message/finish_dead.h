@@ -10,8 +10,8 @@
 
 #include "pg/message/copies.h"
 
-/* Raise an error unless the group could keep this locked copy as a dead letter. */
-extern void qlog_finish_dead_check(const QlogQueue *queue, QlogName name, const QlogCopy *copy, uint64 group);
+/* At the call: give the group a side queue for this locked copy, or raise 55000 if that cannot become a dead letter. */
+extern void qlog_finish_dead_prepare(const QlogQueue *queue, QlogName name, const QlogCopy *copy, uint64 group);
 
 /* At PRE_COMMIT, stage the letters of the transaction's requests. Raises 55000 if it also acknowledges such a message. */
 extern void qlog_finish_dead_stage(void);

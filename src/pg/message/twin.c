@@ -305,6 +305,7 @@ qlog_twin_delete_changed(void)
 		qlog_twin_check_replacer(&dedup, twin.cell.id);
 		request.group = QLOG_ALL_GROUPS;
 		request.due = QLOG_DELETE;
+		request.dies = false;
 		request.whole = true;
 		qlog_stage_finish(&request);
 	}

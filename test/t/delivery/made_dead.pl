@@ -55,6 +55,32 @@ subtest 'a flow goes on without its member' => sub {
 	ok($node->poll_sql("select state, done, failed from job_flows where flow_id = '$flow'", 'finished|1|1'), 'and counts it as failed');
 };
 
+subtest 'beside the changes of other sessions' => sub {
+	my ($first, $second) = map { $node->background_psql('postgres') } 1, 2;
+	my $kill = q{update qlog_messages set state = 'dead' where queue = 'busy'};
+
+	# Runs a statement until it waits for the first session, and commits that.
+	my $beside = sub {
+		$second->query_until(qr/began/, "\\echo began\n$_[0];\n");
+		$node->poll_sql(q{select count(*) from pg_stat_activity where wait_event_type = 'Lock'}, 1);
+		$first->query_safe('commit');
+		$second->query_safe('select');
+	};
+
+	foreach my $case ([ q{queue_seek('busy', '', to_end => true)}, 'busy dead' ], [ q{queue_drop('busy')}, '' ])
+	{
+		$node->sql(q{select queue_drop('busy', true); select queue_push('busy', '1')});
+		$first->query_safe("begin; $kill");
+		$beside->("set client_min_messages = error; select $case->[0]");
+		is($node->sql(q{select queue || ' ' || state from qlog_messages where queue = 'busy'}), $case->[1], "$case->[0] waits, and both commit");
+	}
+	$node->sql(q{select queue_push('busy', '77')});
+	$first->query_safe(q{begin; select queue_rename('busy', 'renamed')});
+	$beside->(q{update qlog_messages set state = 'dead' where payload::text = '77'});
+	is($node->sql(q{select state from qlog_messages where queue = 'renamed'}), 'dead', 'an UPDATE that waits for a rename makes its letter');
+	$_->quit foreach $first, $second;
+};
+
 $node->sql(q{select count(queue_push('hooks', to_json(n), 'ann')) from generate_series(1, 3) n});
 $node->sql(q{select queue_back_off(lease_id, retry_after => '1 h', reason => 'HTTP 503') from queue_pop('hooks')});
 $node->sql('select qlog_checkpoint()');
