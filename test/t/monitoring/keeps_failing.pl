@@ -55,6 +55,11 @@ is_deeply(findings('alone'), [ '', '', $any ], 'a job that holds up nothing is n
 fail('blocker', 8, $refuse);
 is_deeply(findings('blocker'), [ '', $key, $key ], 'one that holds up its key after an hour');
 
+$node->sql(q{select count(queue_push('crowded', to_json(n))) from generate_series(1, 5000) n; select pg_sleep(2)});
+$node->sql(q{select count(*) from queue_pop('crowded', 4999, lease => '1 h')});
+fail('crowded', 8, $refuse);
+is_deeply(findings('crowded'), [ '', '', $any ], 'a job is found behind thousands that run');
+
 fail('rare', 1, $refuse =~ s/1 s/1 h/r);
 is_deeply(findings('rare'), [ '', $key, $key ], 'also if its service lets it try only once an hour');
 

@@ -97,7 +97,7 @@ def test_each_function_with_a_name_that_looks_like_a_value(library, queue):
         assert letters[first].died_at <= datetime.now(timezone.utc)
         assert len(await call("dead_letters", limit=2)) == 2
 
-        assert [await call("redrive", ids) for ids in ([], [first], None)] == [0, 1, 2]
+        assert [await call("redrive", *ids) for ids in ([[]], [[first]], [])] == [0, 1, 2]
         assert await call("job_reschedule", third, delay="1 h")
         assert await call("job_reschedule", second, at=datetime(2100, 1, 1, tzinfo=timezone.utc))
         counts = await call("queue_counts")

@@ -1,6 +1,6 @@
-# The last release's routes for messages, through an upgrade. Its dumps restore whole, and again after a second dump.
+# The routes for messages of release 1.11, through an upgrade. Its dumps restore whole, and again after a second dump.
 # Between the restart and the update, a database that has used a route dumps its jobs, or fails with the command to run.
-# Needs the last release
+# Needs release 1.11
 
 use strict;
 use warnings;
@@ -11,7 +11,7 @@ use QlogExactDump;
 use QlogNode;
 use Test::More;
 
-plan skip_all => 'the last release is built from the git history' unless $ENV{TEST_RELEASED};
+plan skip_all => 'that release is built from the git history' unless $ENV{TEST_RELEASED};
 
 my $node = QlogNode->new('main');
 $node->init;
@@ -64,7 +64,7 @@ $node->start;
 
 foreach my $route (sort keys %routes)
 {
-	my $copy = restores_whole($old_dumps{$route}, "$route, from the last release");
+	my $copy = restores_whole($old_dumps{$route}, "$route, from 1.11");
 	restores_whole(run_tool($node, 'pg_dump', $copy), "$route, dumped a second time");
 
 	my $between = dump_by_route($route);
