@@ -86,7 +86,7 @@ sub with_old_jobs
 	return _in_disguise($node, $database, 'extversion', QlogHistory::current_version(), $sql);
 }
 
-# without_jobs(NODE, DATABASE, SQL): moves messages as the libraries before 1.7 did, which left the records of their jobs alone.
+# without_jobs(NODE, DATABASE, SQL): moves and acknowledges messages as the libraries before 1.7 did, which left the records of their jobs alone.
 sub without_jobs
 {
 	my ($node, $database, $sql) = @_;

@@ -7,7 +7,7 @@ use PostgreSQL::Test::Utils;
 use QlogExactDump;
 use QlogHistory;
 use QlogNode;
-use QlogRelease qw(old_jobs with_old_jobs);
+use QlogRelease qw(old_jobs with_old_jobs without_jobs);
 use Test::More;
 
 QlogNode::without_upkeep();
@@ -52,7 +52,7 @@ is(join(' ', $warned =~ /(\w+) would not be restored/g), 'numbered', 'the update
 
 # Outcomes lie in several slots. One queue was renamed and one dropped since the last upkeep, and one flow is due.
 $node->sql($old);
-with_old_jobs($node, 'postgres', q{
+without_jobs($node, 'postgres', q{
 	select queue_create(q, '{"lease": "1 h"}'), queue_grant(q, 'app', 'all') from unnest('{pieces, after, dropped, paused}'::text[]) q;
 	select queue_push_batch(q, '{1,2,3,4}', '{ann,bob,NULL,NULL}') from unnest('{pieces, dropped}'::text[]) q;
 	select job_ack(lease_id, message_id, '{"n":  1.0e2}', interval '1 h' * 9 ^ payload::text::int) from unnest('{pieces, dropped}'::text[]) q, queue_pop(q, 4);
@@ -115,7 +115,7 @@ my $job = q{select flow_push(flow_open('after'), 'parts', '1'); select job_ack(l
 $node->sql('create database publisher');
 $_->[0]->safe_psql($_->[1], "create extension qlog_own_schema cascade; $old; select qlog.queue_create('after'), qlog.queue_create('parts')")
   foreach [ $node, 'publisher' ], [ $other, 'postgres' ];
-sub publish { return with_old_jobs($node, 'publisher', "set search_path = public, qlog; $_[0]") }
+sub publish { return without_jobs($node, 'publisher', "set search_path = public, qlog; $_[0]") }
 sub arrive_ok { return ok($other->poll_sql("select count(*) = $_[0] from job_outcomes"), $_[1]) }
 publish("$job; create publication everything for all tables");
 $other->sql("create subscription copy connection '" . $node->connstr('publisher') =~ s/'//gr . "' publication everything");
@@ -128,7 +128,7 @@ arrive_ok(2, 'an updated subscriber gets the outcomes of 1.3');
 $node->safe_psql('publisher', $update);
 $node->wait_for_catchup('copy');
 $other->sql('alter subscription copy refresh publication with (copy_data = false)');
-publish($job);
+$node->safe_psql('publisher', "set search_path = public, qlog; $job");
 arrive_ok(3, 'and after a refresh those of the updated publisher');
 is($other->sql('call job_upkeep(); select count(*) from qlog.qlog_messages'), $pushed, 'it pushes none of their follow-ups');
 $_->stop foreach $other, $node;

@@ -5,7 +5,7 @@ use warnings;
 
 use PostgreSQL::Test::Utils;
 use QlogNode;
-use QlogRelease qw(with_old_jobs);
+use QlogRelease qw(without_jobs);
 use Test::More;
 
 QlogNode::without_upkeep();
@@ -31,7 +31,7 @@ foreach my $source (sort keys %sources)
 
 	$node->sql("create database $_") foreach $source, $copy;
 	$node->safe_psql($source, $sources{$source});
-	with_old_jobs($node, $source, q{
+	without_jobs($node, $source, q{
 		create table own (); grant select on own to reports;
 		select queue_create(q), queue_grant(q, 'app', 'all') from unnest('{parts, after}'::text[]) q;
 		select flow_push(flow_open('after'), 'parts', '1');
