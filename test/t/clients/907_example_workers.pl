@@ -305,7 +305,7 @@ trouble 'SIGTERM in a long job' => sub {
 };
 
 # Any error or conflict would make a dead letter of this job. Its pushes are refused for one cause after another.
-trouble 'pushes that qlog refuses for now' => sub {
+trouble 'pushes that qlog refuses' => sub {
 	my $all_run = sub { my ($sql) = @_; $_->value($sql) foreach @all };
 	my $all_wait_for = sub {
 		my ($cause) = @_;

@@ -166,7 +166,7 @@ case 'jobs that fail' => sub {
 };
 
 # The job wraps the error in one for which retry_on has a single attempt. Any conflict would make a dead letter of it.
-case 'a push that qlog refuses for now uses up no attempts, not even those of retry_on' => sub {
+case 'a push that qlog refuses uses up no attempts, not even those of retry_on' => sub {
 	my $waits_for = sub {
 		my $is_refused = "exists (select from qlog_messages where last_error ~ '$_[0]' or state = 'dead') or exists (select from notes where name = 'exhausted')";
 
