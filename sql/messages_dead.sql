@@ -138,5 +138,10 @@ SELECT count(queue_push('stuck', to_json(n), 'key ' || n % 7)) FROM generate_ser
 UPDATE qlog_messages SET state = 'dead' WHERE queue = 'stuck';
 SELECT count(*), sum(payload::int), (SELECT depth FROM qlog_stat_queues WHERE queue = 'stuck') FROM letters;
 
+-- A drop takes the letter along.
+SELECT queue_push('stuck', '0') \gset
+BEGIN;
+SELECT count(*) FROM pg_temp.kill('{0}');
 SELECT queue_drop('stuck');
+COMMIT;
 DROP ROLE regress_stuck_push, regress_stuck_pop;

@@ -7,10 +7,9 @@
 #include "miscadmin.h"
 #include "utils/builtins.h"
 
-#include "pg/catalog/list.h"
+#include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
 #include "pg/message/dead_letter.h"
-#include "pg/message/finish.h"
 #include "pg/shared/shmem.h"
 #include "pg/xact/stage_finish.h"
 
@@ -159,15 +158,14 @@ dead_stage_letter(const QlogQueue *queue, const QlogFinish *request)
 void
 qlog_finish_dead_stage(void)
 {
-	QlogQueue	queue = {0};
-
 	for (const QlogFinish *request = qlog_stage.finishes; request < qlog_stage.finishes + qlog_stage.nfinishes; request++)
 	{
+		QlogQueue	queue;
+
 		CHECK_FOR_INTERRUPTS();
-		if (!request->dies || qlog_finish_queue_is_dropped(request->queue))
-			continue;
-		if (queue.id != request->queue)
-			(void) qlog_list_get_locked(request->queue, &queue);
-		dead_stage_letter(&queue, request);
+
+		/* The queue is locked, so it is missing only if this transaction drops it. */
+		if (request->dies && qlog_queue_by_id(request->queue, &queue))
+			dead_stage_letter(&queue, request);
 	}
 }
