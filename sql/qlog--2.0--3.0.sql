@@ -1,6 +1,34 @@
 -- qlog 2.0 to 3.0. A new installation runs qlog--3.0.sql instead, and both must leave the same objects.
 \echo Use "ALTER EXTENSION qlog UPDATE" to load this file. \quit
 
+-- The database may have functions of its own with the signatures that version 3.0 adds.
+DO $$
+DECLARE
+    place text := pg_catalog.concat(pg_catalog.quote_ident(pg_catalog.current_schema()), '.');
+    script_path text := pg_catalog.current_setting('search_path');
+    added text;
+    clashes text[];
+BEGIN
+    FOREACH added IN ARRAY ARRAY[
+        'queue_set(text, text, text, text)', 'queue_set(qlog_queue, text, qlog_value, text)', 'queue_reset(text, text, text)',
+        'queue_pause(text, text, text)', 'queue_resume(text, text, text)', 'queue_unsubscribe(text, text, boolean)',
+        'qlog_queues(text)', 'qlog_stat_consumer_groups(text, text)']
+    LOOP
+        CONTINUE WHEN pg_catalog.to_regprocedure(place || added) IS NULL;
+        clashes := pg_catalog.array_append(clashes, place || added);
+    END LOOP;
+
+    -- Other roles may have put functions and operators into the extension's schema.
+    SET LOCAL search_path = pg_catalog, pg_temp;
+    IF clashes IS NOT NULL THEN
+        RAISE duplicate_object USING
+            MESSAGE = 'qlog 3.0 needs names that other objects have: '
+                || array_to_string(clashes, ', '),
+            HINT = 'Rename these objects or move them to another schema, and run the update again.';
+    END IF;
+    PERFORM set_config('search_path', script_path, true);
+END $$;
+
 
 ---- NULL is no longer taken for all partitions or all messages
 
@@ -132,3 +160,89 @@ COMMENT ON FUNCTION queue_fail(bigint, uuid[], text, text) IS
 Pass the error''s text as the reason, by which a push that qlog has refused is known.
 Returns the number of messages, or 0 if the lease is gone.
 Errors: 22023 (not an SQLSTATE), and those of queue_nack and queue_reject.';
+
+
+---- A consumer group has its own pause and limits, and is not dropped with its work
+
+CREATE FUNCTION queue_set(queue text, option text, value text, consumer_group text) RETURNS void
+AS 'MODULE_PATHNAME', 'queue_set_group' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_set(text, text, text, text) IS
+'Gives a named consumer group its own retry_limit, rate_limit, rate_period or
+  concurrency_limit, at COMMIT.
+Errors: 42704 (no such queue or group), 42501 (no privilege manage), 22023 (bad value, or
+  the group cannot have this option), 22007, 22004, 25006.';
+
+CREATE FUNCTION queue_set(queue_name qlog_queue, option text, value qlog_value, consumer_group text) RETURNS void
+RETURN queue_set(queue => queue_name::text, option => option, value => value::text, consumer_group => consumer_group);
+COMMENT ON FUNCTION queue_set(qlog_queue, text, qlog_value, text) IS
+'Overload: converts its arguments and calls queue_set, which needs the privilege EXECUTE too.';
+
+CREATE FUNCTION queue_reset(queue text, option text, consumer_group text) RETURNS void
+AS 'MODULE_PATHNAME', 'queue_reset_group' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_reset(text, text, text) IS
+'Lets a consumer group follow one option of its queue again, at COMMIT.
+Errors: those of queue_set.';
+
+CREATE FUNCTION queue_pause(queue text, side text, consumer_group text) RETURNS void
+AS 'MODULE_PATHNAME', 'queue_pause_group' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_pause(text, text, text) IS
+'Pauses the pops of one consumer group at COMMIT.
+Its leases keep running and can be answered.
+Errors: 42704 (no such queue or group), 42501 (no privilege manage), 22023 (the side is
+  not pop), 22004, 25006.';
+
+CREATE FUNCTION queue_resume(queue text, side text, consumer_group text) RETURNS void
+AS 'MODULE_PATHNAME', 'queue_resume_group' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_resume(text, text, text) IS
+'Ends the pause of one consumer group at COMMIT.
+Errors: 42704 (no such queue or group), 42501 (no privilege manage), 22023 (the side is
+  not pop), 22004, 25006.';
+
+COMMENT ON FUNCTION queue_subscribe(text, text, text) IS
+'Creates a consumer group at COMMIT, starting at new messages, the oldest message or a
+  timestamp.
+Returns false, and changes nothing, if the group exists.
+Errors: 42704, 42501 (no privilege manage), 22007 (start_at is not a timestamp),
+  54000 (more than 64 groups), 22004, 42602, 42622, 53200, 25006.';
+
+COMMENT ON FUNCTION queue_unsubscribe(text, text) IS
+'Drops a consumer group at COMMIT.
+Returns false if there is no such group.
+Errors: 42704, 42501 (no privilege manage), 55000 (the group has unfinished messages or
+  dead letters), 22004, 42602, 42622, 25006.';
+
+CREATE FUNCTION queue_unsubscribe(queue text, consumer_group text, force boolean) RETURNS boolean
+AS 'MODULE_PATHNAME', 'queue_unsubscribe' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_unsubscribe(text, text, boolean) IS
+'With force, drops a consumer group together with its unfinished messages and dead letters.
+Errors: those of queue_unsubscribe without force.';
+
+CREATE FUNCTION qlog_queues(queue text) RETURNS jsonb
+AS 'MODULE_PATHNAME', 'qlog_options_of_groups' LANGUAGE C STABLE STRICT PARALLEL UNSAFE;
+COMMENT ON FUNCTION qlog_queues(text) IS 'Rows of the view qlog_queues: their column group_options.';
+GRANT EXECUTE ON FUNCTION qlog_queues(text) TO PUBLIC;
+
+CREATE FUNCTION qlog_stat_consumer_groups(queue text, consumer_group text, OUT paused boolean, OUT options jsonb)
+AS 'MODULE_PATHNAME', 'qlog_settings_of_group' LANGUAGE C STABLE STRICT PARALLEL UNSAFE;
+COMMENT ON FUNCTION qlog_stat_consumer_groups(text, text) IS 'Rows of the view qlog_stat_consumer_groups: their columns paused and options.';
+GRANT EXECUTE ON FUNCTION qlog_stat_consumer_groups(text, text) TO PUBLIC;
+
+-- CREATE OR REPLACE VIEW would reset the options that an administrator has chosen.
+DO $$
+DECLARE
+    place text := pg_catalog.concat(pg_catalog.quote_ident(pg_catalog.current_schema()), '.');
+    script_path text := pg_catalog.current_setting('search_path');
+    view text;
+    query text;
+BEGIN
+    -- Other roles may have put functions and operators into the extension's schema.
+    SET LOCAL search_path = pg_catalog, pg_temp;
+    FOR view, query IN VALUES
+        (place || 'qlog_queues', 'SELECT q.*, %1$s(q.queue) AS group_options FROM %1$s() AS q'),
+        (place || 'qlog_stat_consumer_groups', 'SELECT g.*, (%1$s(g.queue, g.consumer_group)).* FROM %1$s() AS g')
+    LOOP
+        EXECUTE (SELECT format('CREATE OR REPLACE VIEW %1$s %2$s AS ' || query, view, 'WITH (' || array_to_string(reloptions, ', ') || ')')
+                 FROM pg_class WHERE oid = view::regclass);
+    END LOOP;
+    PERFORM set_config('search_path', script_path, true);
+END $$;

@@ -499,10 +499,24 @@ Errors: 42704, 42501 (neither owner nor privilege manage), 22023 (unknown option
   work in the transaction), 55P03 (a lease did not end in time),
   53100, 53200, XX001.';
 
+CREATE FUNCTION queue_set(queue text, option text, value text, consumer_group text) RETURNS void
+AS 'MODULE_PATHNAME', 'queue_set_group' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_set(text, text, text, text) IS
+'Gives a named consumer group its own retry_limit, rate_limit, rate_period or
+  concurrency_limit, at COMMIT.
+Errors: 42704 (no such queue or group), 42501 (no privilege manage), 22023 (bad value, or
+  the group cannot have this option), 22007, 22004, 25006.';
+
 CREATE FUNCTION queue_reset(queue text, option text) RETURNS void
 AS 'MODULE_PATHNAME', 'queue_reset' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_reset(text, text) IS
 'Restores the default of one option of a queue at COMMIT.
+Errors: those of queue_set.';
+
+CREATE FUNCTION queue_reset(queue text, option text, consumer_group text) RETURNS void
+AS 'MODULE_PATHNAME', 'queue_reset_group' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_reset(text, text, text) IS
+'Lets a consumer group follow one option of its queue again, at COMMIT.
 Errors: those of queue_set.';
 
 CREATE FUNCTION queue_rename(queue text, new_name text) RETURNS void
@@ -523,6 +537,14 @@ Errors: 42704, 42501 (neither owner nor privilege manage), 22023 (unknown side, 
   partition is no key), 22004 (no side), 55000 (the partition has no message to hold the
   pause), 25006.';
 
+CREATE FUNCTION queue_pause(queue text, side text, consumer_group text) RETURNS void
+AS 'MODULE_PATHNAME', 'queue_pause_group' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_pause(text, text, text) IS
+'Pauses the pops of one consumer group at COMMIT.
+Its leases keep running and can be answered.
+Errors: 42704 (no such queue or group), 42501 (no privilege manage), 22023 (the side is
+  not pop), 22004, 25006.';
+
 CREATE FUNCTION queue_resume(queue text, side text DEFAULT 'both') RETURNS void
 AS 'MODULE_PATHNAME', 'queue_resume' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_resume(text, text) IS
@@ -531,12 +553,25 @@ A side also ends the pause of a consumer group that queue_back_off has begun.
 Errors: 42704, 42501 (neither owner nor privilege manage), 22023 (unknown side), 22004,
   25006.';
 
+CREATE FUNCTION queue_resume(queue text, side text, consumer_group text) RETURNS void
+AS 'MODULE_PATHNAME', 'queue_resume_group' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_resume(text, text, text) IS
+'Ends the pause of one consumer group at COMMIT.
+Errors: 42704 (no such queue or group), 42501 (no privilege manage), 22023 (the side is
+  not pop), 22004, 25006.';
+
 CREATE FUNCTION qlog_queues(OUT queue text, OUT owner regrole, OUT options jsonb, OUT acl aclitem[], OUT created_at timestamptz,
                             OUT log_id bigint, OUT directory text, OUT partitions bigint, OUT damage text, OUT paused text,
                             OUT replicated boolean) RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'qlog_queues' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
 COMMENT ON FUNCTION qlog_queues() IS 'Rows of the view qlog_queues.';
-CREATE VIEW qlog_queues AS SELECT * FROM qlog_queues();
+
+-- A released function cannot gain columns, so a second form supplies them. It is STABLE, so a query without them does not call it.
+CREATE FUNCTION qlog_queues(queue text) RETURNS jsonb
+AS 'MODULE_PATHNAME', 'qlog_options_of_groups' LANGUAGE C STABLE STRICT PARALLEL UNSAFE;
+COMMENT ON FUNCTION qlog_queues(text) IS 'Rows of the view qlog_queues: their column group_options.';
+GRANT EXECUTE ON FUNCTION qlog_queues(text) TO PUBLIC;
+CREATE VIEW qlog_queues AS SELECT q.*, qlog_queues(q.queue) AS group_options FROM qlog_queues() AS q;
 COMMENT ON VIEW qlog_queues IS
 'Lists the queues of this database, including the transaction''s own uncommitted changes.
 A role sees the queues on which it has a privilege, and pg_monitor sees all.';
@@ -603,16 +638,21 @@ COMMENT ON FUNCTION queue_subscribe(text, text, text) IS
   timestamp.
 Returns false, and changes nothing, if the group exists.
 Errors: 42704, 42501 (no privilege manage), 22007 (start_at is not a timestamp),
-  54000 (more than 64 groups), 55000 (a backlog cannot be handed over),
-  22004, 42602, 42622, 53200, 25006.';
+  54000 (more than 64 groups), 22004, 42602, 42622, 53200, 25006.';
 
 CREATE FUNCTION queue_unsubscribe(queue text, consumer_group text) RETURNS boolean
 AS 'MODULE_PATHNAME', 'queue_unsubscribe' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_unsubscribe(text, text) IS
-'Drops a consumer group with its leases and dead letters at COMMIT.
+'Drops a consumer group at COMMIT.
 Returns false if there is no such group.
-Errors: 42704, 42501 (no privilege manage),
-  55000 (a backlog cannot be handed over), 22004, 42602, 42622, 25006.';
+Errors: 42704, 42501 (no privilege manage), 55000 (the group has unfinished messages or
+  dead letters), 22004, 42602, 42622, 25006.';
+
+CREATE FUNCTION queue_unsubscribe(queue text, consumer_group text, force boolean) RETURNS boolean
+AS 'MODULE_PATHNAME', 'queue_unsubscribe' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_unsubscribe(text, text, boolean) IS
+'With force, drops a consumer group together with its unfinished messages and dead letters.
+Errors: those of queue_unsubscribe without force.';
 
 -- The setting qlog.omitted tells an omitted partition or list of ids from a NULL (src/pg/base/omitted.h).
 CREATE FUNCTION queue_seek(queue text, consumer_group text, partition text DEFAULT pg_catalog.current_setting('qlog.omitted'),
@@ -831,7 +871,12 @@ CREATE FUNCTION qlog_stat_consumer_groups(OUT queue text, OUT consumer_group tex
                                           OUT watched_since timestamptz) RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'qlog_stat_consumer_groups' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
 COMMENT ON FUNCTION qlog_stat_consumer_groups() IS 'Rows of the view qlog_stat_consumer_groups.';
-CREATE VIEW qlog_stat_consumer_groups AS SELECT * FROM qlog_stat_consumer_groups();
+CREATE FUNCTION qlog_stat_consumer_groups(queue text, consumer_group text, OUT paused boolean, OUT options jsonb)
+AS 'MODULE_PATHNAME', 'qlog_settings_of_group' LANGUAGE C STABLE STRICT PARALLEL UNSAFE;
+COMMENT ON FUNCTION qlog_stat_consumer_groups(text, text) IS 'Rows of the view qlog_stat_consumer_groups: their columns paused and options.';
+GRANT EXECUTE ON FUNCTION qlog_stat_consumer_groups(text, text) TO PUBLIC;
+CREATE VIEW qlog_stat_consumer_groups AS
+SELECT g.*, (qlog_stat_consumer_groups(g.queue, g.consumer_group)).* FROM qlog_stat_consumer_groups() AS g;
 COMMENT ON VIEW qlog_stat_consumer_groups IS
 'Shows how many messages each consumer group has left, and its counters since it was
   created.
@@ -1861,6 +1906,11 @@ COMMENT ON FUNCTION queue_create(qlog_queue, qlog_value, boolean) IS
 CREATE FUNCTION queue_set(queue_name qlog_queue, option text, value qlog_value) RETURNS void
 RETURN queue_set(queue => queue_name::text, option => option, value => value::text);
 COMMENT ON FUNCTION queue_set(qlog_queue, text, qlog_value) IS
+'Overload: converts its arguments and calls queue_set, which needs the privilege EXECUTE too.';
+
+CREATE FUNCTION queue_set(queue_name qlog_queue, option text, value qlog_value, consumer_group text) RETURNS void
+RETURN queue_set(queue => queue_name::text, option => option, value => value::text, consumer_group => consumer_group);
+COMMENT ON FUNCTION queue_set(qlog_queue, text, qlog_value, text) IS
 'Overload: converts its arguments and calls queue_set, which needs the privilege EXECUTE too.';
 
 CREATE FUNCTION queue_cancel(queue_name qlog_queue, message_id qlog_key) RETURNS boolean

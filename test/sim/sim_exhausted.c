@@ -44,7 +44,7 @@ look(SimProc *p, Dying *exhausted)
 
 		if (qc_partition_stale(st, partition))
 			qc_partition_touch(st, partition);
-		else if (!qc_queue_exhausted(queue, flight->attempt))
+		else if (!qc_flight_has_no_attempt(st, flight))
 			qc_flight_revive(st, flight);
 		else if (queue->state != QC_QUEUE_LIVE || queue->damaged || group->state != QC_GROUP_LIVE)
 		{

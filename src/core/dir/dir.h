@@ -13,7 +13,8 @@
  *
  * The keys of IDENTITY are directory_id (random; copies and standbys share it), system_identifier,
  * node_id (random; each copy gets its own), rmgr_id (qlog.rmgr_id at the last start) and
- * former_rmgr_id (its value before the last change, or 0). A directory of version 7 has no QC_DEAD_REFUSED and no paused message.
+ * former_rmgr_id (its value before the last change, or 0). A directory of version 8 has no definition of a group.
+ * One of version 7 has no QC_DEAD_REFUSED and no paused message.
  * One of version 6 has no queue option above 26, and no row of version 11.
  * One of version 5 has no QC_DEAD_LASTING, and none
  * of the nacks and releases that cause it. One of version 4 has no QC_NACK_POSTPONES,
@@ -27,7 +28,7 @@
 #include "core/dir/site.h"
 
 /* Every release that stores anything which the one before cannot read takes the next number. */
-#define QC_DIR_VERSION 8
+#define QC_DIR_VERSION 9
 
 #define QC_RMGR_ID_DEFAULT 128	/* and the only id of a directory of version 1 */
 #define QC_RMGR_ID_MAX 255

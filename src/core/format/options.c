@@ -76,6 +76,17 @@ qc_options_complete(QcOptions *options)
 }
 
 void
+qc_options_fill(QcOptions *options, uint64_t own, const QcOptions *base)
+{
+	options->set = base->set | own;
+	for (int i = 0; i < QC_OPTION_COUNT_; i++)
+	{
+		if ((own & QC_OPTION_BIT(i)) == 0)
+			options->value[i] = base->value[i];
+	}
+}
+
+void
 qc_options_put(QcWriter *w, const QcOptions *options)
 {
 	qc_assert(options->set >> QC_OPTION_COUNT_ == 0);

@@ -28,7 +28,8 @@ typedef enum QcUnsettledItemKind
 	QC_UNSETTLED_RECEIPT,		/* partition: key (no partition has such an id), first: queue id */
 	QC_UNSETTLED_FINISH,		/* positions are deleted or rescheduled (core/delivery/finish.h) */
 	QC_UNSETTLED_FINISH_COPIED, /* the same, and their copies return to the same queue */
-	QC_UNSETTLED_WITHDRAW		/* positions become undone (core/delivery/withdraw.h) */
+	QC_UNSETTLED_WITHDRAW,		/* positions become undone (core/delivery/withdraw.h) */
+	QC_UNSETTLED_GROUP_ALTER	/* partition: queue id, alter: the new definition */
 } QcUnsettledItemKind;
 
 /*
@@ -52,7 +53,7 @@ typedef struct QcUnsettledItem
 		uint32_t	group;		/* id */
 		QcRef		spare;		/* SIDE_LEAVE, REDRIVE: a PENDING object, for the range; WITHDRAW:
 								 * two */
-		QcRef		alter;		/* QUEUE_ALTER: QcAlter */
+		QcRef		alter;		/* QUEUE_ALTER, GROUP_ALTER: QcAlter */
 	};
 	union
 	{

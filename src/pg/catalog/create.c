@@ -15,6 +15,7 @@
 
 #include "pg/base/report.h"
 #include "pg/catalog/acl.h"
+#include "pg/catalog/group_definition.h"
 #include "pg/catalog/options.h"
 #include "pg/log/commit.h"
 #include "pg/log/heartbeat.h"
@@ -129,15 +130,22 @@ create_queue_ops(const QcQueueCreate *create, const QlogQueue *queue, List *grou
 }
 
 void
-qlog_create_at_once(QlogName name, QlogQueue *queue, List *groups)
+qlog_create_at_once(QlogName name, QlogQueue *queue, List *groups, const List *definitions)
 {
 	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "qlog creation", ALLOCSET_DEFAULT_SIZES);
 	MemoryContext caller = MemoryContextSwitchTo(context);
 	uint8		bytes[QC_OPTIONS_ENCODED_MAX];
 	QcQueueCreate create = qlog_create_effect(name, queue, bytes);
-	QcOp	   *ops = palloc((3 + list_length(groups)) * sizeof(QcOp));
+	QcOp	   *ops = palloc((3 + list_length(groups) + list_length(definitions)) * sizeof(QcOp));
 	size_t		nops = create_queue_ops(&create, queue, groups, ops);
 
+	for (int i = 0; i < list_length(definitions); i++)
+	{
+		uint8		options[QC_OPTIONS_ENCODED_MAX];
+		QcGroupAlter alter = qlog_group_alter_effect(queue->id, list_nth(definitions, i), options);
+
+		ops[nops++] = create_op(QC_EFFECT_GROUP_ALTER, &alter, NULL);
+	}
 	qlog_heartbeat_await(&queue->options, false);
 	qlog_log_make(queue->log);
 	PG_TRY();

@@ -27,9 +27,9 @@ extern void qlog_create_describe(const QcOptions *options, QlogQueue *queue);
 extern QcQueueCreate qlog_create_effect(QlogName name, QlogQueue *queue, uint8 bytes[QC_OPTIONS_ENCODED_MAX]);
 
 /*
- * Create a described queue with its ACL, its pauses and these groups (definition.h) in one entry,
+ * Create a described queue with its ACL, its pauses, these groups (definition.h) and their definitions in one entry,
  * which commits at once. The caller holds the lock on the name exclusively.
  */
-extern void qlog_create_at_once(QlogName name, QlogQueue *queue, List *groups);
+extern void qlog_create_at_once(QlogName name, QlogQueue *queue, List *groups, const List *definitions);
 
 #endif							/* QLOG_CATALOG_CREATE_H */

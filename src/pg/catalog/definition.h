@@ -12,6 +12,10 @@
 #include "nodes/pg_list.h"
 #include "nodes/value.h"
 
+/* These stand for queue_set and queue_pause with a consumer group, which is `first`. The former has all its options in `second`, as JSON. */
+#define QLOG_CALL_SET_GROUP "set_group"
+#define QLOG_CALL_PAUSE_GROUP "pause_group"
+
 /* A function, and the text of its arguments after the queue's name. */
 typedef struct QlogCall
 {
@@ -29,8 +33,19 @@ extern List *qlog_definition_groups(const QlogQueue *queue);
 /* Append a QlogCall to a list. */
 extern List *qlog_definition_add(List *calls, const char *function, const char *first, const char *second);
 
-/* Return the QlogCalls for a queue with these groups, in order. */
-extern List *qlog_definition(const QlogQueue *queue, List *groups);
+/* Return the QlogCalls for a queue with these groups and their definitions (group_definition.h), in order. */
+extern List *qlog_definition(const QlogQueue *queue, List *groups, const List *definitions);
+
+/* The same for a queue as this transaction sees it. */
+extern List *qlog_definition_now(const QlogQueue *queue);
+
+/* Return only the QlogCalls for the definitions of groups. The reverse raises 22023 for what this queue cannot have. */
+extern List *qlog_definition_group_calls(const List *definitions);
+extern List *qlog_definition_of_group_calls(const List *calls, const QlogQueue *queue);
+
+/* Convert between QlogCalls and a text[] with three strings for each. */
+extern List *qlog_definition_read_calls(Datum array);
+extern Datum qlog_definition_write_calls(const List *calls);
 
 /* Format privileges as a list such as "push, pop", and read such a list. */
 extern const char *qlog_privilege_list(AclMode privileges);

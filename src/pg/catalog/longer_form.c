@@ -72,6 +72,15 @@ qlog_longer_form_check_push(FunctionCallInfo fcinfo, const char *name, Oid key_t
 }
 
 void
+qlog_longer_form_check_texts(FunctionCallInfo fcinfo, const char *name, int nargs)
+{
+	static const Oid types[] = {TEXTOID, TEXTOID, TEXTOID};
+
+	Assert(nargs <= (int) lengthof(types));
+	longer_form_check_signature(get_func_namespace(fcinfo->flinfo->fn_oid), name, types, nargs);
+}
+
+void
 qlog_longer_form_check_source(FunctionCallInfo fcinfo, const char *name)
 {
 	longer_form_check_signature(get_func_namespace(fcinfo->flinfo->fn_oid), name, NULL, 0);

@@ -22,6 +22,9 @@
  */
 extern bool qlog_queue_find(QlogName name, QlogQueue *queue);
 
+/* The same for a view, which neither waits for a name nor creates a queue. */
+extern bool qlog_queue_find_present(QlogName name, QlogQueue *queue);
+
 /*
  * Lock a name for a new queue until the transaction ends. If the name is taken, return false and
  * keep no lock, so that the queue's users are not held up. Waits for a transaction that is

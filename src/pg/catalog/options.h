@@ -20,6 +20,9 @@
  */
 extern void qlog_options_parse(Jsonb *json, QcOptions *options);
 
+/* Find an option by its name in any letter case, or raise 22023. */
+extern QcOption qlog_option_by_name(const char *name);
+
 /* Set an option from text, or reset it to its default. The errors are those of parsing. */
 extern void qlog_options_set(QcOptions *options, const char *name, const char *value);
 extern void qlog_options_reset(QcOptions *options, const char *name);
@@ -39,8 +42,9 @@ extern void qlog_options_check_change(const QcOptions *before, const QcOptions *
 /* Warn if a queue that exists lacks values that were set in `wanted`. */
 extern void qlog_options_warn_of_ignored(QlogName name, const QcOptions *wanted, const QcOptions *kept);
 
-/* The options that were set, as a jsonb datum. */
+/* The options that were set, as a jsonb datum or as its text. */
 extern Datum qlog_options_show(const QcOptions *options);
+extern char *qlog_options_text(const QcOptions *options);
 
 /* The same for a call that sets them again. A retention of 0 becomes the least that can be set, which has the same effect. */
 extern Datum qlog_options_show_settable(const QcOptions *options);

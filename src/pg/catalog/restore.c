@@ -19,6 +19,7 @@
 #include "pg/base/compat.h"
 #include "pg/base/settings.h"
 #include "pg/catalog/definition.h"
+#include "pg/catalog/group_definition.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/namelock.h"
 
@@ -113,7 +114,8 @@ restore_has_defaults(const QlogQueue *queue)
 	qc_options_default(&defaults);
 	qlog_create_describe(&defaults, &made);
 	return queue->flags == 0 && memcmp(queue->options.value, made.options.value, sizeof(made.options.value)) == 0 &&
-		qc_options_default_backoff(&queue->options) && equal(qlog_definition_groups(queue), list_make1(makeString("")));
+		qc_options_default_backoff(&queue->options) && equal(qlog_definition_groups(queue), list_make1(makeString(""))) &&
+		qlog_group_definitions(queue->id) == NIL;
 }
 
 /* Can this foreign table push to the queue? One without the option has a column that may name any queue. */

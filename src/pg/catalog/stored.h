@@ -62,6 +62,9 @@ extern bool qlog_stored_deform(Relation table, HeapTuple tuple, QlogStored *row)
  */
 extern List *qlog_stored_decode(const QlogStored *row, Oid heir, QlogQueue *queue);
 
+/* After that, return the definitions of its groups (group_definition.h). */
+extern List *qlog_stored_decode_definitions(const QlogStored *row, const QlogQueue *queue);
+
 /* Make the row that a queue should have now, with this database's origin and nothing left behind. */
 extern void qlog_stored_encode(Relation table, QlogName name, const QlogQueue *queue, QlogStored *row);
 

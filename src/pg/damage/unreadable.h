@@ -58,6 +58,6 @@ extern void qlog_unreadable_note(QlogUnreadable *unreadable, const QlogQueue *qu
 								 const QcError *err);
 
 /* Nack the noted messages of the current transaction's lease at once. Takes the state lock. */
-extern void qlog_unreadable_give_back(QlogUnreadable *unreadable, const QlogQueue *queue, uint64 lease);
+extern void qlog_unreadable_give_back(QlogUnreadable *unreadable, const QlogQueue *queue, QlogName group, uint64 lease);
 
 #endif							/* QLOG_DAMAGE_UNREADABLE_H */

@@ -163,8 +163,6 @@ qlog_tasks_count_copies(void)
  * group.
  *
  * The group can be missing if the queue existed before the restore and kept its own definition.
- * The handler's first pop would create it too, but the handler would then miss the messages that
- * other groups have finished by that time.
  */
 static void
 copies_ensure_group(const QlogQueue *queue, QlogName name, QlogName group, Oid owner)

@@ -8,6 +8,7 @@
 #include "utils/memutils.h"
 
 #include "pg/base/report.h"
+#include "pg/catalog/group_definition.h"
 #include "pg/catalog/lookup.h"
 #include "pg/log/append.h"
 #include "pg/files/disk.h"
@@ -106,4 +107,20 @@ qlog_copy_message(QlogCopyBatch *batch, QcOp op, const QcMessage *message)
 	op.fair = qc_wants_short_records(&batch->queue->options);
 	batch->messages[batch->nmessages++] = op;
 	batch->bytes += op.frames_len;
+}
+
+void
+qlog_copy_define_groups(QlogCopyBatch *batch, const QlogQueue *successor)
+{
+	List	   *definitions = qlog_group_definitions(successor->id);
+
+	for (int i = 0; i < list_length(definitions); i++)
+	{
+		uint8		options[QC_OPTIONS_ENCODED_MAX];
+		QcGroupAlter alter = qlog_group_alter_effect(successor->id, list_nth(definitions, i), options);
+
+		(void) qlog_copy_effect(batch, QC_EFFECT_GROUP_ALTER, &alter, 0, 1);
+	}
+	if (definitions != NIL)
+		qlog_copy_submit(batch);
 }

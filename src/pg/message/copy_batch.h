@@ -37,6 +37,9 @@ extern QlogCopyBatch *qlog_copy_begin(const QlogQueue *queue);
 extern QcWriter qlog_copy_effect(QlogCopyBatch *batch, QcEffectKind kind, const void *fixed,
 								 uint32 nitems, uint32 weight);
 
+/* Give the groups of a successor their definitions, and submit. This must precede their flights, whose attempts are judged by it. */
+extern void qlog_copy_define_groups(QlogCopyBatch *batch, const QlogQueue *successor);
+
 /* Add a message. `op` gives the kind, the partition, the fields of that kind, and `dedup`. */
 extern void qlog_copy_message(QlogCopyBatch *batch, QcOp op, const QcMessage *message);
 

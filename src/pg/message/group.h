@@ -5,7 +5,7 @@
  * Names are resolved at every call, because a queue has at most 64 groups and a seek gives a group
  * a new id. The transaction's own changes to a group take precedence over the state. Changes of
  * one name are serialized by a heavyweight lock on (queue, name), which queue_subscribe,
- * queue_unsubscribe, queue_seek and a new handler hold to the end of the transaction.
+ * queue_unsubscribe, queue_seek, a change of its definition and a new handler hold to the end of the transaction.
  *
  * The callers, in pg/sql, pg/handler and pg/worker/estimate.c, do not hold the state lock.
  */
@@ -27,7 +27,7 @@ typedef enum QlogGroupFound
 extern QlogGroupFound qlog_group_find(const QlogQueue *queue, QlogName name, uint64 *id);
 
 /* Raise 42704 for a group that does not exist. */
-extern _Noreturn void qlog_group_missing(QlogName name);
+extern _Noreturn void qlog_group_missing(QlogName queue, QlogName name);
 
 /*
  * Can a pop find anything? Returns false if this transaction has created the group or its queue.
@@ -36,17 +36,17 @@ extern _Noreturn void qlog_group_missing(QlogName name);
  */
 extern bool qlog_group_may_pop(const QlogQueue *queue, QlogName queue_name, QlogName name);
 
-/* May the current role create a missing group of this queue by popping? */
+/* May the current role create a missing group of this queue by setting a handler? */
 extern bool qlog_group_may_make(const QlogQueue *queue);
 
 /*
  * Create the missing group that a pop names, starting at the oldest message. The creation commits
  * at once, or else together with a queue that this transaction has created. Raises 42704 unless
- * qlog_group_may_make, and 54000 if the queue has too many groups.
+ * the queue has auto_subscribe, and 54000 if the queue has too many groups.
  */
 extern void qlog_group_make(const QlogQueue *queue, QlogName queue_name, QlogName name);
 
-/* Create a group as a pop would, unless it exists. */
+/* The same for a handler's group, unless it exists. Raises 42704 unless qlog_group_may_make. */
 extern void qlog_group_ensure(const QlogQueue *queue, QlogName queue_name, QlogName name);
 
 /* Stage the creation of a group, which starts at QC_START_*. Makes the transaction joint. Raises 54000. */

@@ -201,6 +201,6 @@ qlog_pgmq_group(const PgmqQueue *queue)
 	uint64		id;
 
 	if (qlog_group_find(&queue->queue, name, &id) == QLOG_GROUP_MISSING)
-		qlog_group_missing(name);
+		qlog_group_missing(queue->name, name);
 	return id;
 }

@@ -13,6 +13,7 @@
 #include "pg/shared/shmem.h"
 
 #include "core/delivery/ready.h"
+#include "core/state/group_definition.h"
 
 #define TURN_GROUPS 64			/* that one turn looks at */
 #define TURN_DEPTH	32			/* messages of each */
@@ -93,12 +94,13 @@ search_add(Lowest *lowest, const QlogBacklogRow *row, bool visible)
 		search_trim(lowest);
 }
 
-/* A queue that is paused has nothing to find. Takes the state lock, shared. */
+/* A queue or a group that is paused has nothing to find. Takes the state lock, shared. */
 PgmqSearch *
 qlog_pgmq_search_begin(const PgmqQueue *queue, PgmqCondition *condition)
 {
 	PgmqSearch *search = palloc0(sizeof(PgmqSearch));
 	const QcQueue *found;
+	const QcGroup *group;
 
 	search->queue = queue;
 	search->condition = condition;
@@ -106,7 +108,8 @@ qlog_pgmq_search_begin(const PgmqQueue *queue, PgmqCondition *condition)
 	search->memory = AllocSetContextCreate(CurrentMemoryContext, "qlog search", ALLOCSET_DEFAULT_SIZES);
 	qlog_lock_state_shared();
 	found = qc_queue_by_id(qlog_state, queue->queue.id);
-	if (found == NULL || (!qc_queue_delivers(found) && !found->damaged))
+	group = qlog_group_in_state(queue->queue.id, (QlogName) {"", 0});
+	if (found == NULL || (!qc_queue_delivers(found) && !found->damaged) || (group != NULL && qc_group_is_paused(qlog_state, group)))
 		search->way = SEARCH_OVER;
 	else
 		search->way = found->npartitions <= 1 && found->chunks == 0 ? SEARCH_ONE : found->npartitions > PGMQ_PICKS_MAX + 1 ? SEARCH_TURN : SEARCH_ALL;

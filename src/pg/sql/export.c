@@ -128,7 +128,7 @@ queue_export(PG_FUNCTION_ARGS)
 		partition = qlog_partition_name(PG_GETARG_DATUM(ARG_PARTITION));
 	qlog_queue_get_readable(qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE)), &queue);
 	if (qlog_group_find(&queue, group, &id) == QLOG_GROUP_MISSING)
-		qlog_group_missing(group);
+		qlog_group_missing(qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE)), group);
 	if (!qlog_list_get(queue.id, &listed))
 		qlog_list_check_read(&listed, true);
 

@@ -77,7 +77,7 @@ key_of_call(FunctionCallInfo fcinfo, const char *function)
 	QlogQueue	queue;
 	uint64		group;
 
-	qlog_longer_form_check(fcinfo, function, false);
+	qlog_longer_form_check_texts(fcinfo, function, 2);
 	qlog_jobs_run_note_write();
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	qlog_require(fcinfo, ARG_PARTITION, "partition");
@@ -94,7 +94,7 @@ key_of_call(FunctionCallInfo fcinfo, const char *function)
 	{
 		key->groups[key->ngroups++] = qlog_group_name(fcinfo, ARG_CONSUMER_GROUP);
 		if (qlog_group_find(&queue, key->groups[0], &group) == QLOG_GROUP_MISSING)
-			qlog_group_missing(key->groups[0]);
+			qlog_group_missing(name, key->groups[0]);
 	}
 	return key;
 }

@@ -5,8 +5,8 @@
  * A change of a definition creates, alters or drops a queue or a group, or it seeks or purges. Up
  * to QLOG_DEFINITIONS_MAX of them share the transaction's first entry. More are sorted by queue and
  * get parts of their own. The changes to one queue and its groups stay in one part, so no push ever
- * falls between an unsubscribe and a subscribe. Only purges and the seeks of single partitions are
- * cut anywhere, because a queue can have any number of these.
+ * falls between an unsubscribe and a subscribe. Only purges, the definitions of groups and the seeks of single
+ * partitions are cut anywhere, because a queue can have any number of these.
  *
  * PostgreSQL's commit record decides all parts. While COMMIT settles them, all their queues are
  * marked as changing: pops find nothing, new pushes wait, and retention passes them by. So no
