@@ -59,7 +59,7 @@ TABLE why;
 -- Without groups, the depth is the number of messages kept.
 SELECT count(queue_push('blocked', '7', 'p'));
 TABLE counts;
-SELECT count(queue_unsubscribe('blocked', name)) FROM unnest(ARRAY['', 'g', 'late']) name;
+SELECT count(queue_unsubscribe('blocked', name, force => true)) FROM unnest(ARRAY['', 'g', 'late']) name;
 TABLE counts;
 SELECT queue_drop('blocked');
 DROP ROLE regress_qlog_pusher;

@@ -54,14 +54,12 @@ CALL queue_wait('fan', consumer_group => 'waiter');
 SELECT count(*) > 0 AS found FROM queue_pop('fan', 100, consumer_group => 'waiter', max_partitions => 100, wait => '1 h');
 CALL queue_wait('fan', '10 ms', consumer_group => 'waiter');
 
--- Without the option and qlog.auto_create, neither a pop nor a wait makes one; queue_subscribe does, with the privilege manage.
+-- Without the option, neither a pop nor a wait makes one; queue_subscribe does, with the privilege manage.
 SELECT queue_push('closed', '1') IS NOT NULL AS pushed;
-SET qlog.auto_create = off;
 SELECT outcome(statement) FROM unnest(ARRAY[$$SELECT queue_pop('closed', consumer_group => 'g')$$,
 	$$SELECT queue_pop('closed', consumer_group => 'g', wait => '1 h')$$, $$SELECT queue_pop('nowhere', consumer_group => 'g')$$]) AS statement;
 CALL queue_wait('closed', '1 h', consumer_group => 'g');
 SELECT count(*) FROM qlog_stat_consumer_groups WHERE queue = 'closed';
-RESET qlog.auto_create;
 CREATE ROLE qlog_popper;
 SELECT queue_grant('closed', 'qlog_popper', 'pop');
 SET ROLE qlog_popper;
@@ -72,11 +70,9 @@ SELECT queue_set('closed', 'auto_subscribe', 'on');
 SET ROLE qlog_popper;
 SELECT payload FROM queue_pop('closed', consumer_group => 'g');
 RESET ROLE;
-SELECT queue_revoke('closed', 'qlog_popper', 'pop'), queue_reset('closed', 'auto_subscribe'), queue_unsubscribe('closed', '');
+SELECT queue_revoke('closed', 'qlog_popper', 'pop'), queue_reset('closed', 'auto_subscribe'), queue_unsubscribe('closed', '', force => true);
 DROP ROLE qlog_popper;
-SET qlog.auto_create = off;
 SELECT outcome($$SELECT queue_pop('closed')$$);
-RESET qlog.auto_create;
 SELECT queue_subscribe('closed', '', 'oldest');
 SELECT payload FROM queue_pop('closed');
 SELECT count(*) FROM queue_pop('fan', consumer_group => 'g');
@@ -104,8 +100,6 @@ SELECT queue_create('own groups');
 SELECT queue_subscribe('own groups', 'g', 'oldest');
 SELECT queue_push('own groups', '1') IS NOT NULL AS pushed;
 SELECT count(*) FROM queue_pop('own groups', consumer_group => 'g');
-SET qlog.auto_create = off;
 SELECT outcome($$SELECT queue_pop('own groups', consumer_group => 'h')$$);
-RESET qlog.auto_create;
 COMMIT;
 SELECT count(*) FROM queue_pop('own groups', consumer_group => 'g');

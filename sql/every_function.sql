@@ -54,7 +54,7 @@ CREATE TABLE calls AS SELECT * FROM (VALUES
 	('manage', 'queue_resume', 'SELECT queue_resume(''every'')'),
 	('manage', 'queue_end_back_off', 'SELECT queue_end_back_off(''every'')'),
 	('manage', 'queue_subscribe', 'SELECT queue_subscribe(''every'', ''h'')'),
-	('manage', 'queue_unsubscribe', 'SELECT queue_unsubscribe(''every'', ''g'')'),
+	('manage', 'queue_unsubscribe', 'SELECT queue_unsubscribe(''every'', ''g'', force => true)'),
 	('manage', 'queue_seek', 'SELECT queue_seek(''every'', ''g'', to_end => true)'),
 	('manage', 'queue_purge', 'SELECT queue_purge(''every'')'),
 	('manage', 'queue_cancel_delayed', 'SELECT queue_cancel_delayed(''every'', ''p'')'),

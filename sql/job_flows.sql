@@ -59,12 +59,12 @@ BEGIN;
 SELECT queue_create('new groups'), queue_subscribe('new groups', 'g');
 SELECT f, flow_push(f, 'new groups', '1') AS m FROM flow_open('sums') AS f \gset
 SELECT consumer_group FROM flow_members(:'f') ORDER BY 1;
-SELECT queue_unsubscribe('new groups', '');
+SELECT queue_unsubscribe('new groups', '', force => true);
 SELECT f, flow_push(f, 'new groups', '1') AS m FROM flow_open('sums') AS f \gset
 SELECT consumer_group FROM flow_members(:'f') ORDER BY 1;
 ROLLBACK;
 BEGIN;
-SELECT queue_subscribe('parts', 'g'), queue_unsubscribe('parts', '');
+SELECT queue_subscribe('parts', 'g'), queue_unsubscribe('parts', '', force => true);
 SELECT f, flow_push(f, 'parts', '1') AS m FROM flow_open('sums') AS f \gset
 SELECT consumer_group FROM flow_members(:'f') ORDER BY 1;
 ROLLBACK;
@@ -117,7 +117,7 @@ EXECUTE work(2);
 SELECT job_ack(lease_id, message_id, '"seen"') FROM queue_pop('parts', consumer_group => 'audit');
 :look
 SELECT consumer_group, result FROM flow_members(:'f');
-SELECT queue_unsubscribe('parts', 'audit');
+SELECT queue_unsubscribe('parts', 'audit', force => true);
 
 -- A cancel takes a running member from its worker.
 SELECT f, count(*) FROM flow_open('sums') AS f, flow_push_batch(f, 'parts', '{1,2,3}') GROUP BY f \gset

@@ -62,7 +62,7 @@ SELECT outcome('SELECT * FROM qlog_messages FOR SHARE'), outcome('INSERT INTO ql
 -- The transaction sees its own pushes, answers, groups and queues, and savepoints undo them.
 BEGIN;
 SELECT queue_ack(:lease);
-SELECT queue_unsubscribe('table', 'other') \gset
+SELECT queue_unsubscribe('table', 'other', force => true) \gset
 SELECT queue_push('table', '10', 'key', delay => '1 h') \gset
 SAVEPOINT s;
 SELECT queue_create('table 2') \gset
@@ -94,7 +94,7 @@ CREATE FOREIGN TABLE table_copy (payload jsonb, payload_bytes bytea, partition v
 SERVER queue_copy OPTIONS (queue 'table');
 CREATE FOREIGN TABLE table_json (queue text, payload json) SERVER queue_copy;
 CREATE FOREIGN TABLE table_missing (payload json) SERVER queue_copy OPTIONS (queue 'missing');
-SELECT queue_unsubscribe('table', 'other') \gset
+SELECT queue_unsubscribe('table', 'other', force => true) \gset
 SELECT count(*) FROM table_json WHERE queue = 'table';
 INSERT INTO table_copy (payload_bytes, ttl) VALUES ('\x00ff', '2 h');
 SELECT payload, payload_bytes, partition, dedup_id, headers, ceil(extract(epoch FROM delay) / 3600) AS delay, ceil(extract(epoch FROM ttl) / 3600) AS ttl
@@ -136,7 +136,7 @@ SELECT queue_purge('table') \gset
 SELECT * FROM m ORDER BY g, payload;
 
 -- A queue without groups still shows what it keeps.
-SELECT queue_unsubscribe('table', 'late'), queue_unsubscribe('table', '') \gset
+SELECT queue_unsubscribe('table', 'late', force => true), queue_unsubscribe('table', '', force => true) \gset
 SELECT queue_push('table', '14') \gset
 SELECT g IS NULL AS no_group, state, payload FROM m ORDER BY payload;
 SELECT queue_drop('table');

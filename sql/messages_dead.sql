@@ -78,10 +78,10 @@ SELECT count(*) FROM pg_temp.kill('{1}');
 SELECT string_agg(payload::text, ' ' ORDER BY payload::text) FROM queue_pop('stuck', 9, auto_ack => true);
 SELECT string_agg(payload::text, ' ' ORDER BY payload::text) FROM queue_pop('stuck', 9, 'audit', auto_ack => true);
 TABLE letters;
-SELECT queue_unsubscribe('stuck', 'audit');
+SELECT queue_unsubscribe('stuck', 'audit', force => true);
 DELETE FROM qlog_messages WHERE queue = 'stuck';
 
--- The letter outlives a rename before or after it, and a push that replaces its message. Its group hands over no backlog.
+-- The letter outlives a rename before or after it, and a push that replaces its message. It keeps its group from being dropped.
 SELECT count(queue_push('moved', to_json(n), dedup_id => n::text)) FROM generate_series(1, 4) n;
 BEGIN;
 UPDATE qlog_messages SET state = 'dead' WHERE queue = 'moved' AND payload::text = '1';

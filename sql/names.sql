@@ -38,7 +38,7 @@ SELECT count(*), bool_and(q.queue = l.name AND g.consumer_group = l.name AND p.p
 FROM lengths l JOIN qlog_queues q ON q.queue = l.name JOIN qlog_stat_consumer_groups g ON g.queue = l.name AND g.consumer_group = l.name
 JOIN qlog_stat_partitions p ON p.queue = l.name AND p.partition = l.name, LATERAL queue_pop(l.name, consumer_group => l.name, partition => l.name) AS m;
 SELECT count(*) FROM qlog_leases JOIN lengths ON queue = name AND consumer_group = name AND partition = name;
-SELECT * FROM by_length($$SELECT queue_unsubscribe(%1$L, %1$L)$$);
+SELECT * FROM by_length($$SELECT queue_unsubscribe(%1$L, %1$L, force => true)$$);
 SELECT * FROM by_length($$SELECT queue_drop(%L)$$);
 SELECT count(*) FROM qlog_queues JOIN lengths ON queue = name;
 DROP FUNCTION by_length;

@@ -47,9 +47,9 @@ SELECT queue_drop('one'), queue_drop('one b');
 DROP FUNCTION taken;
 
 -- A successor that starts at the oldest message gets the copy of a lone default group.
-SELECT count(queue_push('handed over', '1'));
-SELECT queue_reject(lease_id) FROM queue_pop('handed over');
-SELECT queue_redrive('handed over');
-SELECT queue_subscribe('handed over', 'successor', 'oldest'), queue_unsubscribe('handed over', '');
-SELECT count(*) FILTER (WHERE position = 1) AS copies FROM queue_pop('handed over', 9, consumer_group => 'successor');
-SELECT queue_drop('handed over');
+SELECT count(queue_push('succeeded', '1'));
+SELECT queue_reject(lease_id) FROM queue_pop('succeeded');
+SELECT queue_redrive('succeeded');
+SELECT queue_subscribe('succeeded', 'successor', 'oldest'), queue_unsubscribe('succeeded', '', force => true);
+SELECT count(*) FILTER (WHERE position = 1) AS copies FROM queue_pop('succeeded', 9, consumer_group => 'successor');
+SELECT queue_drop('succeeded');

@@ -32,7 +32,7 @@ SELECT consume('idle', 'd');
 SELECT payload FROM queue_pop('idle', partition => 'd', consumer_group => 'second', auto_ack => true);
 SELECT partitions('idle', 'b e f');
 SELECT consume('idle', 'b');
-SELECT queue_unsubscribe('idle', 'second');
+SELECT queue_unsubscribe('idle', 'second', force => true);
 SELECT partitions('idle', 'e');
 -- The next push makes a partition anew, with positions above those of before.
 SELECT count(*) FROM queue_push_batch('idle', ARRAY['8', '9'], ARRAY['a', 'a']);

@@ -12,7 +12,7 @@ BEGIN;
 SELECT payload FROM queue_pop('ttl', 10, 'g');
 ROLLBACK;
 TABLE ttl_counts;
-SELECT queue_unsubscribe('ttl', 'g');
+SELECT queue_unsubscribe('ttl', 'g', force => true);
 
 -- Every form of push. A pop of one message passes over all that have expired, without leasing each.
 SELECT count(*) FROM queue_push_batch('ttl', array_fill('0'::text, ARRAY[3000]), ttl => '1 us');

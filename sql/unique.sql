@@ -65,7 +65,7 @@ SELECT pg_temp.drain('u');
 -- All groups get a replacement, also those that have finished the twin.
 SELECT pg_temp.push('u', 24, how => 'replace') \gset
 SELECT pg_temp.rows('u');
-SELECT queue_unsubscribe('u', 'g');
+SELECT queue_unsubscribe('u', 'g', force => true);
 
 -- A replacement takes the place of a ready, delayed or retrying message, and follows a leased one.
 SELECT pg_temp.push('u', 25, how => 'replace', delay => '1 h') AS id \gset
@@ -190,7 +190,7 @@ SELECT payload, queue_reject(lease_id) FROM queue_pop('u2');
 SELECT queue_redrive('u2', only_group => true);
 SELECT pg_temp.push('u2', 6) = :'id', pg_temp.drain('u2');
 SELECT pg_temp.push('u2', 7) \gset
-SELECT pg_temp.rows('u2'), queue_unsubscribe('u2', 'g');
+SELECT pg_temp.rows('u2'), queue_unsubscribe('u2', 'g', force => true);
 
 -- Only the holder of an id takes it into an export, or an import would drop the others: a letter, a delayed message
 -- beside a redriven one, and messages that a change of the option has forgotten.
@@ -226,7 +226,7 @@ BEGIN;
 DELETE FROM qlog_messages WHERE queue = 'u5';
 SELECT pg_temp.push('u5', 5) = :'id';
 COMMIT;
-SELECT pg_temp.rows('u5'), queue_unsubscribe('u5', 'g');
+SELECT pg_temp.rows('u5'), queue_unsubscribe('u5', 'g', force => true);
 
 -- Deleting a replacement does not bring its twin back, and a later push is stored. A leased twin stays.
 BEGIN;

@@ -48,7 +48,9 @@ alter_enter(FunctionCallInfo fcinfo, const char *function, const char *second)
 static QlogGroupDefinition *
 alter_begin(FunctionCallInfo fcinfo, QlogLockedGroup *group)
 {
-	qlog_locked_group(qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE)), qlog_group_name(fcinfo, PG_NARGS() - 1), group);
+	QlogName	queue = qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
+
+	qlog_locked_group(queue, qlog_group_name(fcinfo, PG_NARGS() - 1), group);
 	if (group->found == QLOG_GROUP_MISSING)
 		qlog_group_missing(group->queue_name, group->name);
 	return qlog_group_definition(group->queue.id, group->name);
@@ -135,7 +137,7 @@ alter_find_shown(FunctionCallInfo fcinfo, const char *view, QlogQueue *queue)
 		qlog_longer_form_check_source(fcinfo, view);
 	fcinfo->flinfo->fn_extra = fcinfo->flinfo;
 	qlog_enter_read();
-	return qlog_queue_find_present(qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE)), queue) && qlog_acl_sees(queue);
+	return qlog_queue_find_present(qlog_partition_name(PG_GETARG_DATUM(ARG_QUEUE)), queue) && qlog_acl_sees(queue);
 }
 
 /* qlog_queues.group_options */

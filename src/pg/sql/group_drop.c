@@ -110,11 +110,14 @@ qlog_group_drop(QlogName queue, QlogName name, bool force)
 Datum
 queue_unsubscribe(PG_FUNCTION_ARGS)
 {
+	QlogName	queue;
+
 	qlog_enter("queue_unsubscribe()");
 	if (PG_NARGS() > ARG_FORCE)
 		qlog_longer_form_check_texts(fcinfo, "queue_unsubscribe", 2);
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	qlog_require(fcinfo, ARG_CONSUMER_GROUP, "consumer_group");
-	PG_RETURN_BOOL(qlog_group_drop(qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE)), qlog_group_name(fcinfo, ARG_CONSUMER_GROUP),
+	queue = qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
+	PG_RETURN_BOOL(qlog_group_drop(queue, qlog_group_name(fcinfo, ARG_CONSUMER_GROUP),
 								   qlog_arg_given(fcinfo, ARG_FORCE) && PG_GETARG_BOOL(ARG_FORCE)));
 }

@@ -2,7 +2,7 @@
 setup
 {
   DO $$ BEGIN IF NOT EXISTS (SELECT FROM pg_extension WHERE extname = 'qlog') THEN CREATE EXTENSION qlog; END IF; END $$;
-  SELECT queue_create('e1'), queue_create('e2'), queue_subscribe('e1', 'g'), queue_subscribe('e2', 'g');
+  SELECT queue_create('e1', jsonb_build_object('auto_subscribe', true)), queue_create('e2'), queue_subscribe('e1', 'g'), queue_subscribe('e2', 'g');
 }
 teardown
 {

@@ -38,7 +38,7 @@ step b_abort   { ROLLBACK; }
 session c
 step c_push    { SELECT count(queue_push('k', '5', 'x')); }
 step c_seek    { SELECT queue_seek('k', 'g', to_position => 0); }
-step c_unsub   { SELECT queue_unsubscribe('k', 'g'); }
+step c_unsub   { SELECT queue_unsubscribe('k', 'g', force => true); }
 step c_state   { SELECT consumer_group, lag, leased, (SELECT string_agg(who, ',') FROM worked) AS worked FROM qlog_stat_consumer_groups WHERE queue = 'k' ORDER BY 1; }
 step c_pop     { SELECT payload, attempt FROM queue_pop('k', 10, max_partitions => 10, consumer_group => 'g') ORDER BY partition, "position"; }
 

@@ -25,7 +25,7 @@ step b_abort   { ROLLBACK; }
 session c
 setup          { SET qlog.auto_create = off; }
 step c_sub     { SELECT queue_subscribe('s', 'g', 'oldest'); }
-step c_unsub   { SELECT queue_unsubscribe('s', 'g'); }
+step c_unsub   { SELECT queue_unsubscribe('s', 'g', force => true); }
 step c_pop     { SELECT payload FROM queue_pop('s', 10, max_partitions => 10, consumer_group => 'g') ORDER BY partition, "position"; }
 step c_groups  { SELECT consumer_group, lag FROM qlog_stat_consumer_groups WHERE queue = 's' ORDER BY 1; }
 
