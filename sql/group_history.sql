@@ -49,7 +49,7 @@ TABLE searched;
 SELECT count(*) FROM queue_delete('events', ARRAY[:'id']::uuid[]);
 CALL pg_temp.replay();
 
--- A delayed message cannot be deleted for one group. The hint works.
+-- A delayed message cannot be deleted for one group.
 SELECT queue_push('events', '9', delay => '1 h') AS id \gset
 EXECUTE delete_billing;
 SELECT count(*) FROM queue_reschedule('events', ARRAY[:'id']::uuid[], now() + interval '2 h');

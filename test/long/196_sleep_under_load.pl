@@ -36,7 +36,7 @@ my %scripts = (
 	'key@15' => "$pop, partition => $key);",
 	'look@5' => "select * from qlog_stat_queues, qlog_stat_consumer_groups; select count(*) from queue_peek('q', $key);",
 	'group@1' => "\\if :client_id = 0\nselect queue_subscribe('q', 'g', 'oldest'); select count(*) from queue_pop('q', 500, 'g', auto_ack => true);\n"
-	  . "select queue_unsubscribe('q', 'g');\n\\endif\n");
+	  . "select queue_unsubscribe('q', 'g', force => true);\n\\endif\n");
 append_to_file($node->basedir . '/' . s/@.*//r, $scripts{$_}) foreach keys %scripts;
 
 foreach my $round (1 .. 3)

@@ -176,7 +176,7 @@ my %broken = (
 		work => sub { $app->query("select queue_push($QUEUE, to_json(gen_random_uuid())) from generate_series(1, 900)") } },
 	no_groups => {
 		alert => 'QlogQueueWithoutGroups',
-		break => sub { $app->value("select queue_unsubscribe($QUEUE, '')") },
+		break => sub { $app->value("select queue_unsubscribe($QUEUE, '', force => true)") },
 		work => \&feed,
 		mend => sub { $app->value("select queue_subscribe($QUEUE, '', 'oldest')") } },
 	failed_batch => {

@@ -140,7 +140,7 @@ my %DAYS = (
 		return (
 			trouble => "select queue_subscribe('bad', 'forgotten');" . batches($n, "queue_push('bad', '1', 'k' || i)") . consumer('perform queue_ack(l);'),
 			check => "select array_agg(lag order by consumer_group nulls first) = '{0, $n}' from qlog_stat_consumer_groups",
-			way_out => "select queue_unsubscribe('bad', 'forgotten')");
+			way_out => "select queue_unsubscribe('bad', 'forgotten', force => true)");
 	},
 	no_answers => sub {
 		my $n = 6000 * shift;

@@ -202,14 +202,6 @@ sub run_jobs
 			$self->_call('queue_rename', queue => $after, new_name => "${after}_renamed");
 			$self->_call('queue_rename', queue => "${after}_renamed", new_name => $after);
 		},
-		sub {
-			$self->_call('queue_create', queue => "${after}_replaced");
-			$self->_sql('begin');
-			$self->_call('queue_subscribe', queue => "${after}_replaced", consumer_group => 'heir');
-			$self->_call('queue_unsubscribe', queue => "${after}_replaced", consumer_group => '');
-			$self->_sql('commit');
-			$self->_call('queue_drop', queue => "${after}_replaced");
-		},
 		sub { $self->_call('queue_reject'); $self->_call('queue_redrive', to_queue => 'theirs') },
 		sub {
 			$self->_call('queue_purge', queue => $after);

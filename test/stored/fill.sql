@@ -52,7 +52,8 @@ SELECT queue_seek('groups', 'sought', '', to_position => 2);
 SELECT min(lease_id) AS lease, array_agg(message_id) FILTER (WHERE "position" IN (1, 3)) AS ids FROM queue_pop('groups', 4, 'holes', '') \gset
 SELECT queue_ack(:lease, :'ids');
 SELECT queue_nack(:lease);
-SELECT queue_unsubscribe('groups', 'dropped'), queue_unsubscribe('groups', '');
+SELECT CASE WHEN to_regprocedure('queue_unsubscribe(text, text, boolean)') IS NULL THEN '' ELSE ', force => true' END AS force \gset
+SELECT queue_unsubscribe('groups', 'dropped' :force), queue_unsubscribe('groups', '' :force);
 
 -- Attempts from nacks, a rollback and an expired lease.
 SELECT pg_temp.make('attempts', '{"retry_limit": 10}');

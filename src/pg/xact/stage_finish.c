@@ -304,7 +304,7 @@ qlog_stage_refuse_split(void)
 			(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 			 errmsg("cannot delete or reschedule a delayed or uncommitted message for only some consumer groups"),
 			 errdetail("Until such a message enters its partition, all groups share it."),
-			 errhint("Change it for all groups with queue_delete() or queue_reschedule(), or wait until it is committed and due.")));
+			 errhint("Wait until it is committed and due, if need be with the group paused. queue_delete() and queue_reschedule() change it for all groups.")));
 }
 
 /* The newest operation is taken back and staged again, so that a statement that deletes many letters makes few. */

@@ -787,7 +787,7 @@ sub do_subscribe
 
 	run($client, 'begin') if $undone;
 	my $done = value($client,
-		$there ? "select queue_unsubscribe('$name{$queue}', 'h')" : "select queue_subscribe('$name{$queue}', 'h', '$start')");
+		$there ? "select queue_unsubscribe('$name{$queue}', 'h', force => true)" : "select queue_subscribe('$name{$queue}', 'h', '$start')");
 	give_up("group h of $queue answered $done") if $done ne 't';
 	if ($undone) { run($client, 'rollback') }
 	elsif ($there) { $model->unsubscribe('h') }

@@ -78,7 +78,7 @@ $target->safe_psql('subscriber', "create subscription s connection '${\ $source-
 $target->poll_query_until('subscriber', q{select bool_and(srsubstate = 'r') from pg_subscription_rel}) or die 'no synchronization';
 is(definitions_of($target, 'subscriber'), $expected, 'a subscriber gets the definitions');
 $source->safe_psql('app', q{select queue_push('late', '1'); select queue_subscribe('late', 'g'); select queue_set('late', 'ordered', 'on');
-	select queue_unsubscribe('mail', 'audit'), queue_revoke('mail', 'public', 'pop'), queue_resume('topic')});
+	select queue_unsubscribe('mail', 'audit', force => true), queue_revoke('mail', 'public', 'pop'), queue_resume('topic')});
 $source->wait_for_catchup('s');
 is(definitions_of($target, 'subscriber'), definitions_of($source, 'app'), 'and later queues and changes');
 like(moved_check($target, 'subscriber'), qr/^warning\|4 queues .*$place/, 'the check says where the messages are');

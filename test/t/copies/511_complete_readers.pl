@@ -31,7 +31,7 @@ $_->[3] = QlogWire->to($node) foreach values %readers;
 my @changes = (
 	[ "select queue_set('Q', 'replication', 'wal')", 40001 ],
 	[ "select pgmq.drop_queue('Q')", 40001 ],
-	[ "select queue_unsubscribe('Q', '')", 40001, queue_peek => 300 ],
+	[ "select queue_unsubscribe('Q', '', force => true)", 40001, queue_peek => 300 ],
 	[ "select queue_seek('Q', '', to_time => '-infinity')", 40001, queue_peek => 300 ],
 	[ "select queue_subscribe('Q', 'g'), queue_set('Q', 'ordered', 'true'), queue_pause('Q', 'both'), qlog_checkpoint()" ],
 	[ "update qlog_messages set visible_at = now() + '2 days' where queue = 'Q' and state = 'delayed'" ],

@@ -85,7 +85,7 @@ is($node->sql("select count(*) from queue_pop('a', 40, partition => 'lane', cons
 is($node->sql("select queue_ack(lease_id) from qlog_leases where consumer_group = 'audit'"), '29', 'and answers them');
 is($node->sqlstate("select * from queue_pop('a', 40, partition => 'lane', consumer_group => 'audit')"), 'XX001', 'then it is told');
 is($node->sql("select count(*) from queue_pop('b', 5)"), '5', 'the other queue goes on');
-$node->sql("select queue_unsubscribe('a', 'audit'); select queue_subscribe('a', 'audit', 'oldest')");
+$node->sql("select queue_unsubscribe('a', 'audit', force => true); select queue_subscribe('a', 'audit', 'oldest')");
 $node->sql('select qlog_checkpoint()');
 $node->stop;
 $node->start;
@@ -94,7 +94,7 @@ $node->sql("select queue_ack(lease_id) from qlog_leases where consumer_group = '
 is($node->sqlstate("select * from queue_pop('a', 40, partition => 'lane', consumer_group => 'audit')"), 'XX001', 'after a restart too: then it');
 like($node->sql('select queue, file, needed, out_of_service from qlog_damage'), qr/^a\|\Q$name\E\|t\|f$/, 'what a consumer meets is in the view');
 is($node->sql(q{select severity from qlog_health where finding = 'damage'}), 'critical', 'and is a finding');
-$node->sql("select queue_unsubscribe('a', 'audit')");
+$node->sql("select queue_unsubscribe('a', 'audit', force => true)");
 
 # Repair: first what would be done, then it is done.
 my $before = slurp_file($file);

@@ -20,7 +20,7 @@ my %changes = (
 		'default: 1 2 3 4 5 6 7 8, a: 1 2 3 4 5 6 7 8, g: 3 6 7 8' ],
 	time => [ "queue_subscribe(%s, 'a', (select n from t where n like '20%%'))", 'default: 1 2 3 4 5 6, a: 3 5 6, g: 3 6',
 		'default: 1 2 3 4 5 6 7 8, a: 3 5 6 7 8, g: 3 6 7 8' ],
-	drop => [ "queue_unsubscribe(%s, 'g')", 'default: 1 2 3 4 5 6', 'default: 1 2 3 4 5 6 7 8' ],
+	drop => [ "queue_unsubscribe(%s, 'g', force => true)", 'default: 1 2 3 4 5 6', 'default: 1 2 3 4 5 6 7 8' ],
 	back => [ "queue_seek(%s, 'g', to_position => 1)", 'default: 1 2 3 4 5 6, g: 2 3 5 6', 'default: 1 2 3 4 5 6 7 8, g: 2 3 5 6 7 8' ],
 	end => [ "queue_seek(%s, 'g', to_end => true)", 'default: 1 2 3 4 5 6, g:', 'default: 1 2 3 4 5 6 7 8, g: 7 8' ],
 	one => [ "queue_seek(%s, 'g', 'p', to_position => 0)", 'default: 1 2 3 4 5 6, g: 3 4 5 6',

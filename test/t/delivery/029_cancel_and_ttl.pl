@@ -47,7 +47,7 @@ $node->stop;
 	my $late = $timed->sql(q{select queue_push('q', '2', 'key')});
 
 	$timed->freeze('qlog checkpointer');
-	$timed->sql("select queue_subscribe('q', 'g', '$time'), queue_unsubscribe('q', '')");
+	$timed->sql("select queue_subscribe('q', 'g', '$time'), queue_unsubscribe('q', '', force => true)");
 	is($timed->sql("select queue_cancel('q', '$early'), queue_cancel('q', '$late')"), 'f|t', 'a cancel obeys the time of a start');
 	$timed->thaw;
 	$timed->stop;

@@ -136,7 +136,7 @@ $other->value("update qlog_messages set visible_at = now() + '1 h' where queue =
 $worker->value('commit');
 is(popped(), '0|0', 'a reschedule meanwhile stays');
 
-foreach my $removal ('delete from qlog_messages where queue = QUEUE', 'select queue_purge(QUEUE)', q{select queue_unsubscribe(QUEUE, '')}, 'select queue_drop(QUEUE)')
+foreach my $removal ('delete from qlog_messages where queue = QUEUE', 'select queue_purge(QUEUE)', q{select queue_unsubscribe(QUEUE, '', force => true)}, 'select queue_drop(QUEUE)')
 {
 	$lease = leased(1);
 	$worker->value("begin; $write; select queue_release($lease)");

@@ -15,7 +15,9 @@ sub warnings_of
 	my ($failed, undef, $errors) = $node->psql('postgres', $sql);
 
 	die $errors if $failed;
-	return join '; ', $errors =~ /WARNING:  (.*)/g;
+
+	# group_history.sql has the warning of a seek to purged messages.
+	return join '; ', grep { !/has removed messages/ } $errors =~ /WARNING:  (.*)/g;
 }
 
 # Makes the queue anew, with so many sleeping jobs in the default partition, and one in each of so many named partitions.
@@ -77,12 +79,12 @@ subtest 'more jobs than one hold visits, and more seeks than one entry has' => s
 	is(left_and_counted(), '0|6000', 'the count survives a crash');
 };
 
-subtest 'dropping a group' => sub {
+subtest 'dropping a group that its consumers would create again' => sub {
 	my $in_use = 'consumer group "mail" of queue "jobs" still has consumers';
 	my $drop = q{begin; select queue_unsubscribe('jobs', 'mail'); rollback};
 	my $worker = QlogWire->to($node);
 
-	$node->sql(q{select queue_create('jobs'), queue_subscribe('jobs', 'mail'), queue_subscribe('jobs', 'handled');
+	$node->sql(q{select queue_create('jobs', '{"auto_subscribe": true}'), queue_subscribe('jobs', 'mail'), queue_subscribe('jobs', 'handled');
 		create function work() returns void language sql as '';
 		select handler_set('jobs', 'work', consumer_group => 'handled')});
 	is(warnings_of($drop), '', 'without consumers');

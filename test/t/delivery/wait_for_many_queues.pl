@@ -12,7 +12,7 @@ my $node = QlogNode->started('main', conf => [ 'fsync = off', 'qlog.shards = 2',
 my $all = "array(select 'q' || n from generate_series(1, $QUEUES) n)";
 my $added = q{select objects from qlog_stat_memory where kind = 'waiter'};
 
-$node->sql("select count(queue_create(name)), count(queue_subscribe(name, 'g')) from unnest($all) name");
+$node->sql("select count(queue_create(name, '{\"auto_subscribe\": true}')), count(queue_subscribe(name, 'g')) from unnest($all) name");
 
 # A procedure takes no subquery.
 my $list = $node->sql("select quote_literal($all)") . '::text[]';

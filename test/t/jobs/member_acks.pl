@@ -94,7 +94,7 @@ $db->value("delete from qlog_messages where queue = '$queue' and partition = 'an
 is($db->value("select queue_ack($lease)"), 1, 'the rows of members do not fail the COMMIT of a miss');
 
 # The transaction goes on to change the queue.
-foreach my $change (q{queue_purge('QUEUE')}, q{queue_seek('QUEUE', '', to_end => true)}, q{queue_unsubscribe('QUEUE', '')},
+foreach my $change (q{queue_purge('QUEUE')}, q{queue_seek('QUEUE', '', to_end => true)}, q{queue_unsubscribe('QUEUE', '', force => true)},
 	q{queue_rename('QUEUE', 'QUEUE renamed')}, q{queue_drop('QUEUE')})
 {
 	open_flow();

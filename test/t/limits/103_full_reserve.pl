@@ -107,7 +107,7 @@ $node->sql(q{select count(queue_push('calm', '1', delay => '1 day')) from genera
 is($node->sql(q{select count(*) from queue_pop('wide')}), 0, 'a group beyond the share gets no new message');
 is($node->sql("select from queue_release($first); select count(*) from queue_pop('wide', 1000)"), 30, 'but it gets its retries');
 is($node->sqlstate($_), undef, $_)
-  foreach "select queue_renew(lease_id, '1 h') from qlog_leases", "select queue_purge('bad')", "select queue_unsubscribe('calm', '')",
+  foreach "select queue_renew(lease_id, '1 h') from qlog_leases", "select queue_purge('bad')", "select queue_unsubscribe('calm', '', force => true)",
   'select queue_ack_all(array_agg(lease_id)) from qlog_leases', 'drop extension qlog';
 
 # One transaction can answer all the messages that pops have delivered, in the most costly ways.

@@ -124,7 +124,7 @@ if (wanted('flights'))
 	scene('seek of a partition with leased messages', "$take; $rewind;" . stat_of('ready, leased'), "$n\n\n$n|0");
 	scene('seek of a group with leased messages', "$take; select queue_seek('q', '', to_position => 0)", $n, until => objects('flight', 0));
 	scene('unsubscribe with leased messages',
-		"select queue_subscribe('q', 'g', 'oldest'); select count(l) * $batch from take('q', $n, grp => 'g') l; select queue_unsubscribe('q', 'g')",
+		"select queue_subscribe('q', 'g', 'oldest'); select count(l) * $batch from take('q', $n, grp => 'g') l; select queue_unsubscribe('q', 'g', force => true)",
 		"t\n$n\nt", until => objects('flight', 0));
 	scene('rollback of pops', "begin; $take; rollback;" . stat_of('ready, leased'), "$n\n$n|0");
 	$node->sql($rewind);

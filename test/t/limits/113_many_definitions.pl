@@ -40,7 +40,7 @@ scene("queue_purge('q' || i)", $groups, "$n|0");
 $node->sql(each_of("queue_push('q1', '1', i::text)"));
 scene("queue_seek('q1', 'g', i::text, 1)", $groups, "$n|0");
 scene("queue_seek('q1', 'g', to_position => $n - i)", $groups, "$n|$n");
-scene("queue_unsubscribe('q1', 'g'), queue_subscribe('q1', 'g'), queue_seek('q1', 'g', to_position => 0)", $groups, "$n|$n");
+scene("queue_unsubscribe('q1', 'g', force => true), queue_subscribe('q1', 'g'), queue_seek('q1', 'g', to_position => 0)", $groups, "$n|$n");
 scene("queue_purge('q1', i::text)", $groups, "$n|0");
 scene("queue_purge('q1', '1'), case when i = 1 then queue_push('q1', '1', '1') end", $groups, "$n|1", 20 * $n);
 scene("queue_drop('q' || i)", 'select count(*) from qlog_queues', 0);
@@ -48,7 +48,7 @@ scene("queue_drop('q' || i)", 'select count(*) from qlog_queues', 0);
 # Each dropped queue has a dead group that is not freed yet.
 $node->sql(each_of("queue_create('q' || i)"));
 $node->freeze('qlog checkpointer');
-$node->sql(each_of("queue_unsubscribe('q' || i, '')") . ';' . each_of("queue_drop('q' || i)"));
+$node->sql(each_of("queue_unsubscribe('q' || i, '', force => true)") . ';' . each_of("queue_drop('q' || i)"));
 $node->thaw;
 $node->poll_sql("select objects = 0 from qlog_stat_memory where kind = 'queue'");
 cmp_ok(max(map { $_->{steps} } grep { $_->{caller} =~ /upkeep_dropped/ } $node->lock_holds), '<', 15_000, 'the sweep is short');
@@ -59,7 +59,7 @@ my $setup = q{select queue_drop(queue) from qlog_queues; select queue_create(q) 
 	select queue_push(q, '1', 'p') from unnest('{a,a,a,b,c,d}'::text[]) q; select queue_pause('d', 'both');};
 my $mixed = q{select queue_ack(lease_id) from queue_pop('a');
 	select queue_seek('a', '', to_end => true), queue_seek('a', '', 'p', 1), queue_seek('a', '', to_end => true), queue_seek('a', '', 'p', 2);
-	select queue_subscribe('b', 'g'), queue_seek('b', 'g', to_position => 0), queue_seek('b', '', to_end => true), queue_unsubscribe('b', '');
+	select queue_subscribe('b', 'g'), queue_seek('b', 'g', to_position => 0), queue_seek('b', '', to_end => true), queue_unsubscribe('b', '', force => true);
 	select queue_rename('a', 'x'), queue_rename('b', 'a'), queue_rename('x', 'b');
 	select queue_purge('c'), queue_drop('c'), queue_create('c');
 	select queue_push('c', '1', 'p') from generate_series(1, 7); select queue_seek('c', '', 'p', 2);

@@ -113,11 +113,11 @@ asleep("select queue_purge('q'); select queue_push('q', '5', 'key5')");
 $node->restart;
 is(asleep("call drain('q', '')"), '1|5', 'a purge of the queue');
 
-$node->sql("call fill('q', 300, 1); call drain('q', ''); select queue_unsubscribe('q', 'new')");
+$node->sql("call fill('q', 300, 1); call drain('q', ''); select queue_unsubscribe('q', 'new', force => true)");
 $node->sql("alter system set qlog.retention_naptime = 50; select pg_reload_conf()");
 my $kept = "select count(*) from queue_peek('q', from_time => '2000-01-01', batch => 1000)";
 is(asleep($kept), 301, 'retention keeps the messages that a group has not finished');
-asleep("select queue_unsubscribe('q', 'old')");
+asleep("select queue_unsubscribe('q', 'old', force => true)");
 ok($node->poll_sql($kept, 0), '... and removes them with the group');
 $node->sql("call fill('q', 300, 1)");
 asleep("select queue_set('q', 'retention', '1 s'), queue_set('q', 'partition_idle', '1 s'), queue_set('q', 'dedup_window', '0')");

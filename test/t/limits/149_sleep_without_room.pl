@@ -72,7 +72,7 @@ is($early + drain_after_backup('late'), $keys, '... and it gets each message onc
 $node->sql("select queue_subscribe('k', 'timed', now()::text)");
 ok($node->poll_sql("select lag from qlog_stat_consumer_groups where consumer_group = 'timed'", 0), 'a lag becomes exact without a pop');
 ok(!$node->log_contains('could not look ahead'), '... and without an error');
-$node->sql("select queue_unsubscribe('k', 'timed')");
+$node->sql("select queue_unsubscribe('k', 'timed', force => true)");
 $node->poll_sql("select objects from qlog_stat_memory where kind = 'group'", 2);
 
 $node->sql("select queue_create('other'); select count(queue_push('other', '1')) from generate_series(1, 100)");

@@ -135,7 +135,7 @@ my @cases = (
 	[q{select queue_subscribe('groups', 'g', 'oldest')}],
 	[q{select queue_seek('groups', 'g', to_time => now() - interval '1 day')}],
 	[q{select queue_seek('groups', 'g', to_end => true)}],
-	[q{select queue_unsubscribe('groups', 'g')}],
+	[q{select queue_unsubscribe('groups', 'g', force => true)}],
 	[q{select queue_seek('q', '', '', 100)}],
 	[q{select queue_purge('q', 'p')}],
 	[q{select queue_purge('groups')}],

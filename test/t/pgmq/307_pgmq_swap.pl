@@ -60,7 +60,7 @@ foreach my $case ([ plain => "\\i $original" ], [ extension => q{create extensio
 
 	$sql->(q{select queue_subscribe('fast', 'audit', 'oldest')});
 	like(swap($database, $install), qr/messages for other consumer groups/, "$database: another group's messages stop the way back");
-	$sql->(q{select queue_unsubscribe('fast', 'audit'), pgmq.delete('Orders', 9)});
+	$sql->(q{select queue_unsubscribe('fast', 'audit', force => true), pgmq.delete('Orders', 9)});
 	$contents = pgmq_contents($node, $database);
 	is(swap($database, $install), '', "$database: the way back runs");
 	is($sql->($kind) . pgmq_contents($node, $database), "r$contents", "$database: the original has everything");

@@ -74,7 +74,7 @@ $node->wait_for_catchup($standby);
 # acknowledged before the change and message 2 waits; 3 and the delayed 4 come after it, and then one more is acknowledged.
 my %changes = (
 	to_end => [ "queue_seek('to_end', '', to_end => true)", '4' ],
-	anew => [ "queue_unsubscribe('anew', ''), queue_subscribe('anew', '')", '4' ],
+	anew => [ "queue_unsubscribe('anew', '', force => true), queue_subscribe('anew', '')", '4' ],
 	purged => [ "queue_purge('purged')", '4' ],
 	back => [ "queue_seek('back', '', '', 0)", '2,3,4' ],
 	timed => [ "queue_seek('timed', '', to_time => (select pushed_at from queue_peek('timed')))", '3,4' ]);

@@ -103,7 +103,7 @@ is(replicated('c'), 'f', 'a savepoint undoes the switch');
 # Several queues at once: one is renamed, one has no default group, and one is reset to "auto" on a server that does not replicate.
 $node->sql(q{
 	select queue_push(q, '7') from unnest('{e,f}'::text[]) q;
-	select queue_subscribe('e', 'g', 'oldest'), queue_unsubscribe('e', '')});
+	select queue_subscribe('e', 'g', 'oldest'), queue_unsubscribe('e', '', force => true)});
 unlink $go_on;
 $session = $node->stop_at('commit-event-before-settle', q{
 	select queue_set('e', 'replication', 'wal'), queue_rename('e', 'e2'), queue_reset('f', 'replication')});

@@ -37,7 +37,7 @@ scene('a seek', $rewind);
 scene('acks and a seek in one transaction', "begin; select sum(queue_ack(l)) from $leases; $rewind; commit");
 scene('a purge of retries', "select sum(queue_nack(l, retry_after => '1h')) from $leases; select queue_purge('q'); $fill");
 scene('an unsubscribe', "select queue_subscribe('q', 'g', 'oldest'); select count(*) from queue_pop('q', 10000, 'g');
-	select queue_unsubscribe('q', 'g')");
+	select queue_unsubscribe('q', 'g', force => true)");
 scene('a purge just after a large push', "$spray; select queue_purge('q')");
 scene('a large push that also purges', "begin; $spray; select queue_purge('q'); commit");
 is($y->sql("select ready from qlog_stat_queues where queue = 'q'"), $n / 2, 'its own messages survive');

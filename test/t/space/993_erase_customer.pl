@@ -63,7 +63,7 @@ sub fill
 	$node->sql($SCHEMA);
 	$node->sql(join '', map { "select queue_create('$_', '{" . ($options{$_} // '') . "}');" } @QUEUES, 'lonely');
 	$node->sql(join '', map { "select queue_subscribe('$_', 'a'), queue_subscribe('$_', 'b');" } @QUEUES);
-	$node->sql("select queue_unsubscribe(queue, consumer_group) from qlog_stat_consumer_groups where consumer_group not in ('a', 'b')");
+	$node->sql("select queue_unsubscribe(queue, consumer_group, force => true) from qlog_stat_consumer_groups where consumer_group not in ('a', 'b')");
 	$node->sql(<<'SQL');
 select put(q) from unnest('{ready, leased, retrying, finished, rejected, exhausted, redriven, copied, lonely}'::text[]) q;
 select put('delayed', '30 days'), put('copied', '30 days'), put('due', '10 ms'), put('dedup', dedup => true);
