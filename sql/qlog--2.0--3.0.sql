@@ -167,10 +167,8 @@ Errors: 22023 (not an SQLSTATE), and those of queue_nack and queue_reject.';
 CREATE FUNCTION queue_set(queue text, option text, value text, consumer_group text) RETURNS void
 AS 'MODULE_PATHNAME', 'queue_set_group' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_set(text, text, text, text) IS
-'Gives a named consumer group its own retry_limit, rate_limit, rate_period or
-  concurrency_limit, at COMMIT.
-Errors: 42704 (no such queue or group), 42501 (no privilege manage), 22023 (bad value, or
-  the group cannot have this option), 22007, 22004, 25006.';
+'Overload: sets the option for one consumer group.
+It needs the privilege EXECUTE on the form without a group too.';
 
 CREATE FUNCTION queue_set(queue_name qlog_queue, option text, value qlog_value, consumer_group text) RETURNS void
 RETURN queue_set(queue => queue_name::text, option => option, value => value::text, consumer_group => consumer_group);
@@ -180,23 +178,20 @@ COMMENT ON FUNCTION queue_set(qlog_queue, text, qlog_value, text) IS
 CREATE FUNCTION queue_reset(queue text, option text, consumer_group text) RETURNS void
 AS 'MODULE_PATHNAME', 'queue_reset_group' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_reset(text, text, text) IS
-'Lets a consumer group follow one option of its queue again, at COMMIT.
-Errors: those of queue_set.';
+'Overload: lets one consumer group follow its queue again.
+It needs the privilege EXECUTE on the form without a group too.';
 
 CREATE FUNCTION queue_pause(queue text, side text, consumer_group text) RETURNS void
 AS 'MODULE_PATHNAME', 'queue_pause_group' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_pause(text, text, text) IS
-'Pauses the pops of one consumer group at COMMIT.
-Its leases keep running and can be answered.
-Errors: 42704 (no such queue or group), 42501 (no privilege manage), 22023 (the side is
-  not pop), 22004, 25006.';
+'Overload: pauses the pops of one consumer group.
+It needs the privilege EXECUTE on the form without a group too.';
 
 CREATE FUNCTION queue_resume(queue text, side text, consumer_group text) RETURNS void
 AS 'MODULE_PATHNAME', 'queue_resume_group' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_resume(text, text, text) IS
-'Ends the pause of one consumer group at COMMIT.
-Errors: 42704 (no such queue or group), 42501 (no privilege manage), 22023 (the side is
-  not pop), 22004, 25006.';
+'Overload: ends the pause of one consumer group.
+It needs the privilege EXECUTE on the form without a group too.';
 
 COMMENT ON FUNCTION queue_subscribe(text, text, text) IS
 'Creates a consumer group at COMMIT, starting at new messages, the oldest message or a
@@ -214,17 +209,40 @@ Errors: 42704, 42501 (no privilege manage), 55000 (the group has unfinished mess
 CREATE FUNCTION queue_unsubscribe(queue text, consumer_group text, force boolean) RETURNS boolean
 AS 'MODULE_PATHNAME', 'queue_unsubscribe' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_unsubscribe(text, text, boolean) IS
-'With force, drops a consumer group together with its unfinished messages and dead letters.
-Errors: those of queue_unsubscribe without force.';
+'Overload: with force, drops the group together with its work.
+It needs the privilege EXECUTE on the form without force too.';
+
+COMMENT ON FUNCTION queue_set(text, text, text) IS
+'Sets one option of a queue or of a consumer group at COMMIT.
+If replication is changed from none, COMMIT waits for the leases to end and copies the
+  queue.
+Errors: 42704, 42501 (neither owner nor privilege manage), 22023 (unknown option or bad
+  value), 22007 (not an interval), 22004, 25006, and from the copy 25001 (other queue
+  work in the transaction), 55P03 (a lease did not end in time),
+  53100, 53200, XX001.';
+
+COMMENT ON FUNCTION queue_pause(text, text) IS
+'Pauses the pushes or the pops of a queue, a consumer group or a partition, at COMMIT.
+Either the side or the partition must be given.
+Leases keep running and can be answered.
+Errors: 42704, 42501 (neither owner nor privilege manage), 22023 (unknown side, or the
+  partition is no key), 22004 (no side), 55000 (the partition has no message to hold the
+  pause), 25006.';
+
+COMMENT ON FUNCTION queue_resume(text, text) IS
+'Ends the pause of a queue, a consumer group or a partition, at COMMIT.
+A side also ends the pause of a consumer group that queue_back_off has begun.
+Errors: 42704, 42501 (neither owner nor privilege manage), 22023 (unknown side), 22004,
+  25006.';
 
 CREATE FUNCTION qlog_queues(queue text) RETURNS jsonb
 AS 'MODULE_PATHNAME', 'qlog_options_of_groups' LANGUAGE C STABLE STRICT PARALLEL UNSAFE;
-COMMENT ON FUNCTION qlog_queues(text) IS 'Rows of the view qlog_queues: their column group_options.';
+COMMENT ON FUNCTION qlog_queues(text) IS 'Rows of the view qlog_queues.';
 GRANT EXECUTE ON FUNCTION qlog_queues(text) TO PUBLIC;
 
 CREATE FUNCTION qlog_stat_consumer_groups(queue text, consumer_group text, OUT paused boolean, OUT options jsonb)
 AS 'MODULE_PATHNAME', 'qlog_settings_of_group' LANGUAGE C STABLE STRICT PARALLEL UNSAFE;
-COMMENT ON FUNCTION qlog_stat_consumer_groups(text, text) IS 'Rows of the view qlog_stat_consumer_groups: their columns paused and options.';
+COMMENT ON FUNCTION qlog_stat_consumer_groups(text, text) IS 'Rows of the view qlog_stat_consumer_groups.';
 GRANT EXECUTE ON FUNCTION qlog_stat_consumer_groups(text, text) TO PUBLIC;
 
 -- CREATE OR REPLACE VIEW would reset the options that an administrator has chosen.

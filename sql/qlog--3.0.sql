@@ -491,7 +491,7 @@ Errors: 42704, 42501 (not the owner), 2BP01 (pgmq has a table for it), 22004, 25
 CREATE FUNCTION queue_set(queue text, option text, value text) RETURNS void
 AS 'MODULE_PATHNAME', 'queue_set' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_set(text, text, text) IS
-'Sets one option of a queue at COMMIT.
+'Sets one option of a queue or of a consumer group at COMMIT.
 If replication is changed from none, COMMIT waits for the leases to end and copies the
   queue.
 Errors: 42704, 42501 (neither owner nor privilege manage), 22023 (unknown option or bad
@@ -502,10 +502,8 @@ Errors: 42704, 42501 (neither owner nor privilege manage), 22023 (unknown option
 CREATE FUNCTION queue_set(queue text, option text, value text, consumer_group text) RETURNS void
 AS 'MODULE_PATHNAME', 'queue_set_group' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_set(text, text, text, text) IS
-'Gives a named consumer group its own retry_limit, rate_limit, rate_period or
-  concurrency_limit, at COMMIT.
-Errors: 42704 (no such queue or group), 42501 (no privilege manage), 22023 (bad value, or
-  the group cannot have this option), 22007, 22004, 25006.';
+'Overload: sets the option for one consumer group.
+It needs the privilege EXECUTE on the form without a group too.';
 
 CREATE FUNCTION queue_reset(queue text, option text) RETURNS void
 AS 'MODULE_PATHNAME', 'queue_reset' LANGUAGE C VOLATILE PARALLEL UNSAFE;
@@ -516,8 +514,8 @@ Errors: those of queue_set.';
 CREATE FUNCTION queue_reset(queue text, option text, consumer_group text) RETURNS void
 AS 'MODULE_PATHNAME', 'queue_reset_group' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_reset(text, text, text) IS
-'Lets a consumer group follow one option of its queue again, at COMMIT.
-Errors: those of queue_set.';
+'Overload: lets one consumer group follow its queue again.
+It needs the privilege EXECUTE on the form without a group too.';
 
 CREATE FUNCTION queue_rename(queue text, new_name text) RETURNS void
 AS 'MODULE_PATHNAME', 'queue_rename' LANGUAGE C VOLATILE PARALLEL UNSAFE;
@@ -530,7 +528,7 @@ Errors: 42704, 42710 (the new name exists), 42501 (not the owner), 42602, 42622,
 CREATE FUNCTION queue_pause(queue text, side text DEFAULT NULL) RETURNS void
 AS 'MODULE_PATHNAME', 'queue_pause' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_pause(text, text) IS
-'Pauses the pushes of a queue, its pops or both, or one partition, at COMMIT.
+'Pauses the pushes or the pops of a queue, a consumer group or a partition, at COMMIT.
 Either the side or the partition must be given.
 Leases keep running and can be answered.
 Errors: 42704, 42501 (neither owner nor privilege manage), 22023 (unknown side, or the
@@ -540,15 +538,13 @@ Errors: 42704, 42501 (neither owner nor privilege manage), 22023 (unknown side, 
 CREATE FUNCTION queue_pause(queue text, side text, consumer_group text) RETURNS void
 AS 'MODULE_PATHNAME', 'queue_pause_group' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_pause(text, text, text) IS
-'Pauses the pops of one consumer group at COMMIT.
-Its leases keep running and can be answered.
-Errors: 42704 (no such queue or group), 42501 (no privilege manage), 22023 (the side is
-  not pop), 22004, 25006.';
+'Overload: pauses the pops of one consumer group.
+It needs the privilege EXECUTE on the form without a group too.';
 
 CREATE FUNCTION queue_resume(queue text, side text DEFAULT 'both') RETURNS void
 AS 'MODULE_PATHNAME', 'queue_resume' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_resume(text, text) IS
-'Ends the pause of a queue''s pushes, its pops or both, or of one partition, at COMMIT.
+'Ends the pause of a queue, a consumer group or a partition, at COMMIT.
 A side also ends the pause of a consumer group that queue_back_off has begun.
 Errors: 42704, 42501 (neither owner nor privilege manage), 22023 (unknown side), 22004,
   25006.';
@@ -556,9 +552,8 @@ Errors: 42704, 42501 (neither owner nor privilege manage), 22023 (unknown side),
 CREATE FUNCTION queue_resume(queue text, side text, consumer_group text) RETURNS void
 AS 'MODULE_PATHNAME', 'queue_resume_group' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_resume(text, text, text) IS
-'Ends the pause of one consumer group at COMMIT.
-Errors: 42704 (no such queue or group), 42501 (no privilege manage), 22023 (the side is
-  not pop), 22004, 25006.';
+'Overload: ends the pause of one consumer group.
+It needs the privilege EXECUTE on the form without a group too.';
 
 CREATE FUNCTION qlog_queues(OUT queue text, OUT owner regrole, OUT options jsonb, OUT acl aclitem[], OUT created_at timestamptz,
                             OUT log_id bigint, OUT directory text, OUT partitions bigint, OUT damage text, OUT paused text,
@@ -569,7 +564,7 @@ COMMENT ON FUNCTION qlog_queues() IS 'Rows of the view qlog_queues.';
 -- A released function cannot gain columns, so a second form supplies them. It is STABLE, so a query without them does not call it.
 CREATE FUNCTION qlog_queues(queue text) RETURNS jsonb
 AS 'MODULE_PATHNAME', 'qlog_options_of_groups' LANGUAGE C STABLE STRICT PARALLEL UNSAFE;
-COMMENT ON FUNCTION qlog_queues(text) IS 'Rows of the view qlog_queues: their column group_options.';
+COMMENT ON FUNCTION qlog_queues(text) IS 'Rows of the view qlog_queues.';
 GRANT EXECUTE ON FUNCTION qlog_queues(text) TO PUBLIC;
 CREATE VIEW qlog_queues AS SELECT q.*, qlog_queues(q.queue) AS group_options FROM qlog_queues() AS q;
 COMMENT ON VIEW qlog_queues IS
@@ -651,8 +646,8 @@ Errors: 42704, 42501 (no privilege manage), 55000 (the group has unfinished mess
 CREATE FUNCTION queue_unsubscribe(queue text, consumer_group text, force boolean) RETURNS boolean
 AS 'MODULE_PATHNAME', 'queue_unsubscribe' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_unsubscribe(text, text, boolean) IS
-'With force, drops a consumer group together with its unfinished messages and dead letters.
-Errors: those of queue_unsubscribe without force.';
+'Overload: with force, drops the group together with its work.
+It needs the privilege EXECUTE on the form without force too.';
 
 -- The setting qlog.omitted tells an omitted partition or list of ids from a NULL (src/pg/base/omitted.h).
 CREATE FUNCTION queue_seek(queue text, consumer_group text, partition text DEFAULT pg_catalog.current_setting('qlog.omitted'),
@@ -873,7 +868,7 @@ AS 'MODULE_PATHNAME', 'qlog_stat_consumer_groups' LANGUAGE C VOLATILE PARALLEL U
 COMMENT ON FUNCTION qlog_stat_consumer_groups() IS 'Rows of the view qlog_stat_consumer_groups.';
 CREATE FUNCTION qlog_stat_consumer_groups(queue text, consumer_group text, OUT paused boolean, OUT options jsonb)
 AS 'MODULE_PATHNAME', 'qlog_settings_of_group' LANGUAGE C STABLE STRICT PARALLEL UNSAFE;
-COMMENT ON FUNCTION qlog_stat_consumer_groups(text, text) IS 'Rows of the view qlog_stat_consumer_groups: their columns paused and options.';
+COMMENT ON FUNCTION qlog_stat_consumer_groups(text, text) IS 'Rows of the view qlog_stat_consumer_groups.';
 GRANT EXECUTE ON FUNCTION qlog_stat_consumer_groups(text, text) TO PUBLIC;
 CREATE VIEW qlog_stat_consumer_groups AS
 SELECT g.*, (qlog_stat_consumer_groups(g.queue, g.consumer_group)).* FROM qlog_stat_consumer_groups() AS g;

@@ -172,7 +172,7 @@ sub renew_entry
 sub synopsis
 {
 	my ($name) = @_;
-	my @forms = $has_alternatives{$name} ? reverse @{ $forms{$name} } : @{ $forms{$name} };
+	my @forms = $has_alternatives{$name} ? sort { arguments_of($a) <=> arguments_of($b) } reverse @{ $forms{$name} } : @{ $forms{$name} };
 	my $summary = mark_names(comment_of($forms[0]) =~ s/\nErrors: .*//sr =~ s/$usual_readers//r);
 
 	return "*\u$forms[0]{kind}.* $summary\n\n" unless defined $forms[0]{result};

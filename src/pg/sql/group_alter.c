@@ -96,7 +96,7 @@ queue_reset_group(PG_FUNCTION_ARGS)
 }
 
 static void
-alter_set_paused(FunctionCallInfo fcinfo, bool pause)
+alter_pause_group(FunctionCallInfo fcinfo, bool pause)
 {
 	QlogLockedGroup group;
 	QlogGroupDefinition *definition;
@@ -115,14 +115,14 @@ alter_set_paused(FunctionCallInfo fcinfo, bool pause)
 Datum
 queue_pause_group(PG_FUNCTION_ARGS)
 {
-	alter_set_paused(fcinfo, true);
+	alter_pause_group(fcinfo, true);
 	PG_RETURN_VOID();
 }
 
 Datum
 queue_resume_group(PG_FUNCTION_ARGS)
 {
-	alter_set_paused(fcinfo, false);
+	alter_pause_group(fcinfo, false);
 	PG_RETURN_VOID();
 }
 

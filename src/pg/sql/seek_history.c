@@ -61,7 +61,10 @@ history_lacks(const History *history, uint8 start, int64 start_at)
 	if (!history->has_gap || start_at >= history->whole_since)
 		return false;
 
-	/* Messages go oldest first, so one that is older than the target shows that the later ones are there. */
+	/*
+	 * Messages go oldest first, so one that is older than the target shows that the later ones are
+	 * there.
+	 */
 	return !is_known || (history->low > 0 && qlog_position_at(history->partition, history->low, history->high, start_at) <= history->low);
 }
 
