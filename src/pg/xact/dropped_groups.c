@@ -42,42 +42,31 @@ qlog_dropped_group_refuse(QlogName queue, QlogName group)
 					 queue_literal, queue_literal, quote_literal_cstr(pnstrdup(group.text, group.len)))));
 }
 
-/* Is there a change of this kind among the queue's groups? A drop counts only if its group must have no work. */
-static bool
-dropped_has_change(uint64 queue, QlogGroupChangeKind kind)
+bool
+qlog_dropped_groups_has(uint64 queue)
 {
 	List	   *changes = qlog_stage_group_changes(queue);
 	bool		found = false;
 
 	for (int i = 0; i < list_length(changes) && !found; i++)
-	{
-		const QlogGroupChange *change = list_nth(changes, i);
-
-		found = change->kind == kind && (kind != QLOG_GROUP_DROPPED || change->must_be_idle);
-	}
+		found = ((const QlogGroupChange *) list_nth(changes, i))->must_be_idle;
 	list_free(changes);
 	return found;
 }
 
-bool
-qlog_dropped_groups_has(uint64 queue)
-{
-	return dropped_has_change(queue, QLOG_GROUP_DROPPED);
-}
-
 /*
- * A push that is committing now counts as later than the drop. But a group that takes this one's place might begin behind that
- * push, and then neither would get it. The caller holds the state lock.
+ * A push that is committing now counts as work. Committed pushes may wait behind it, which the lag does not show, and a group
+ * that takes this one's place might begin after it. The caller holds the state lock.
  */
 static bool
-dropped_has_work(const QcQueue *queue, const QlogGroupChange *change, bool is_replaced)
+dropped_has_work(const QcQueue *queue, const QlogGroupChange *change)
 {
 	const QcGroup *group = qc_group_by_name(qlog_state, queue, change->name, change->name_len);
 	const QcPartition *letters;
 
 	if (group == NULL)
 		return false;
-	if (is_replaced && queue->unsettled_bytes + queue->credited_bytes > 0)
+	if (queue->unsettled_bytes + queue->credited_bytes > 0)
 		return true;
 	letters = qc_resident_by_id(qlog_state, group->dead_partition);
 	return dropped_arrivals(queue) != change->arrivals && qc_group_lag(group) + queue->delayed + (letters == NULL ? 0 : letters->visible) > 0;
@@ -86,7 +75,6 @@ dropped_has_work(const QcQueue *queue, const QlogGroupChange *change, bool is_re
 static void
 dropped_check_group(const QlogGroupChange *change)
 {
-	bool		is_replaced = dropped_has_change(change->queue, QLOG_GROUP_CREATED);
 	char		name[QLOG_NAME_MAX];
 	QlogName	queue_name = {name, 0};
 	QcQueue    *queue;
@@ -94,7 +82,7 @@ dropped_check_group(const QlogGroupChange *change)
 
 	qlog_lock_state_shared();
 	queue = qc_queue_by_id(qlog_state, change->queue);
-	has_work = queue != NULL && dropped_has_work(queue, change, is_replaced);
+	has_work = queue != NULL && dropped_has_work(queue, change);
 	if (has_work)
 		memcpy(name, qc_name_at(qlog_state, queue->name), queue_name.len = queue->name_len);
 	qlog_unlock_state();
