@@ -72,6 +72,16 @@ def test_results_by_rpc_and_a_dropped_queue(shop: Shop) -> None:
     assert shop.send("add", 3, 4).get(PATIENCE) == 7
 
 
+def test_a_worker_names_a_missing_default_group_and_waits_for_it(shop: Shop) -> None:
+    shop.sql("SELECT qlog.queue_create('QUEUE'), qlog.queue_subscribe('QUEUE', 'audit'), qlog.queue_unsubscribe('QUEUE', '')")
+    shop.sql("SELECT qlog.queue_grant('QUEUE', 'app', 'all')")
+    shop.send("note", "kept")
+    shop.worker("solo")
+    until(lambda: "default consumer group" in shop.log())
+    shop.sql("SELECT qlog.queue_subscribe('QUEUE', '', 'oldest')")
+    until(lambda: shop.runs() == ["kept"])
+
+
 def test_a_blocked_worker_renews_and_drops_abandoned_queues(shop: Shop) -> None:
     shop.configure(broker_transport_options={"lease": "20 s"})
     replies, events, with_task, for_tasks = f"{uuid.uuid4()}.reply.pidbox", f"celeryev.{uuid.uuid4()}", f"bcast.{uuid.uuid4()}", f"{shop.queue}.brief"
