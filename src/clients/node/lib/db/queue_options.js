@@ -1,5 +1,7 @@
-// Comparing an option that the application wants with the one that a queue has.
+// Reading the options that hold on the server, and comparing them with the wanted ones.
 'use strict';
+
+const { literalToQualify } = require('./sql_text');
 
 // A condition on the texts `key`, `value` and `kept`. The last two are NULL if the option is unset.
 // The server shows a value in its own form, as "120 s" for "2 min", so that form tells the type.
@@ -14,4 +16,16 @@ const DIFFERS = `CASE
   WHEN kept ~ '^[-0-9]+$' THEN pg_size_bytes(value) = kept::bigint
   ELSE lower(value) = kept END IS NOT TRUE`;
 
-module.exports = { DIFFERS };
+/**
+ * Returns SQL for the rows of qlog_queues, with the options that hold for a group. Only a named
+ * group has options of its own. to_jsonb() gives NULL where the view lacks them.
+ * @param {string | undefined} group
+ */
+function queuesFor(group) {
+  if (!group) return 'qlog.qlog_queues';
+  const own = `to_jsonb(q) -> 'group_options' -> ${literalToQualify(String(group))}`;
+  return `(SELECT queue, options || coalesce(${own}, '{}') AS options
+           FROM qlog.qlog_queues AS q) AS queues`;
+}
+
+module.exports = { DIFFERS, queuesFor };

@@ -2,6 +2,7 @@
 'use strict';
 
 const { OwnStatements } = require('../db/own_statements');
+const { queuesFor } = require('../db/queue_options');
 const { GUARD_OFF } = require('../db/session');
 const { isPermanent } = require('../rules/errors');
 const { monotonicMs, sleep } = require('../time/clock');
@@ -47,10 +48,18 @@ const DUE = `
     AND (state <> 'ready' OR (queue, partition) NOT IN (${heldUpKeys(IS_NOT_DUE)}))
   LIMIT 1`;
 
-// drain() skips no limit. The view tells only the kind of limit that a job waits for.
-const HOLDING_LIMITS = `
+// The queues in which the group has its own pause. to_jsonb() gives NULL where the view lacks that.
+const PAUSED_FOR_GROUP = `
+  SELECT queue FROM qlog.qlog_stat_consumer_groups AS g
+  WHERE queue = ANY ($1) AND consumer_group = $2 AND to_jsonb(g) ->> 'paused' = 'true'`;
+
+/**
+ * drain() skips no limit. The view tells only the kind of limit that a job waits for.
+ * @param {string | undefined} group
+ */
+const holdingLimitsQuery = (group) => `
   SELECT DISTINCT format('%s of queue "%s"', option, queue) AS name
-  FROM qlog.qlog_blocked_partitions JOIN qlog.qlog_queues USING (queue)
+  FROM qlog.qlog_blocked_partitions JOIN ${queuesFor(group)} USING (queue)
     JOIN (VALUES ('rate', 'rate_limit'), ('rate', 'partition_rate_limit'),
                  ('concurrency', 'concurrency_limit'), ('concurrency', 'partition_concurrency')
          ) AS limits (reason, option) USING (reason)
@@ -67,10 +76,12 @@ const LIMITS_EVERY = 5; // polls
  * @param {Run} run
  * @param {OwnStatements} statements
  * @param {Set<string>} waiting The messages that wait for an event without a timeout.
+ * @param {string[]} ignored Queues whose jobs do not count.
  */
-async function drainStep({ services, popper, recorder, slots }, statements, waiting) {
+async function drainStep({ services, popper, recorder, slots }, statements, waiting, ignored = []) {
   const { settings, mode } = services;
-  const values = [settings.queues.map(({ name }) => name), settings.group ?? ''];
+  const names = settings.queues.map(({ name }) => name).filter((name) => !ignored.includes(name));
+  const values = [names, settings.group ?? ''];
   if (mode.skipsWaits) values.push([...waiting]);
 
   // Until a pop has succeeded (poppedAt > 0), the queues or the consumer group may not exist.
@@ -89,13 +100,28 @@ async function drainStep({ services, popper, recorder, slots }, statements, wait
 }
 
 /**
+ * Returns the queues in which no job is due, because the runner's group is paused there.
+ * @param {Run} run
+ * @param {OwnStatements} statements
+ * @returns {Promise<string[]>}
+ */
+async function pausedForGroup({ services: { settings, mode }, slots }, statements) {
+  // With skipWaits, no pause ends a drain. While a job is held, nothing does.
+  if (mode.skipsWaits || !slots.isIdle) return [];
+  const values = [settings.queues.map(({ name }) => name), settings.group ?? ''];
+  // The role may lack the right to read the view. drainStep() reports a lost connection.
+  const rows = await statements.query(PAUSED_FOR_GROUP, values).catch(() => []);
+  return rows.map(({ queue }) => queue);
+}
+
+/**
  * Names the limits that hold jobs back. This only explains a timeout, so it never fails.
  * @param {Run} run
  * @param {OwnStatements} statements
  */
 async function holdingLimits({ services: { settings } }, statements) {
   const values = [settings.queues.map(({ name }) => name), settings.group ?? ''];
-  const rows = await statements.query(HOLDING_LIMITS, values).catch(() => []);
+  const rows = await statements.query(holdingLimitsQuery(settings.group), values).catch(() => []);
   return rows.map(({ name }) => name).join(', ');
 }
 
@@ -114,11 +140,17 @@ async function untilEmpty(run, stuck, seen) {
   }
   let { accepted } = run.slots;
   let activeAt = monotonicMs();
+  let isSlow = false;
   for (let polls = 1; !stopping.aborted; polls++) {
     // A job that is always refused never ends, so the test gets the refusal and not a timeout.
     if (stuck.refusal) throw stuck.refusal;
     try {
       if (await drainStep(run, statements, stuck.waiting)) break;
+      // The view with the pauses of groups costs too much for each poll.
+      if (isSlow || polls % LIMITS_EVERY === 0) {
+        const paused = await pausedForGroup(run, statements);
+        if (paused.length > 0 && (await drainStep(run, statements, stuck.waiting, paused))) break;
+      }
     } catch (error) {
       if (isPermanent(error)) throw error;
       if (!stopping.aborted) log('trying again:', error);
@@ -126,7 +158,7 @@ async function untilEmpty(run, stuck, seen) {
     if (run.slots.accepted !== accepted) activeAt = monotonicMs();
     accepted = run.slots.accepted;
     // Poll slowly while nothing happens here, as the wait for another worker's job may be long.
-    const isSlow = monotonicMs() > activeAt + SLOW_AFTER_MS;
+    isSlow = monotonicMs() > activeAt + SLOW_AFTER_MS;
     if (isSlow || polls % LIMITS_EVERY === 0) seen.limits = await holdingLimits(run, statements);
     await sleep(isSlow ? SLOW_POLL_MS : POLL_MS, { signal: stopping });
   }

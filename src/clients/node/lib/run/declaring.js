@@ -1,4 +1,4 @@
-// Creating the missing queues whose handlers have the option `create`.
+// Creating the missing queues whose handlers have the option `create`, and the runner's group.
 'use strict';
 
 const { DIFFERS } = require('../db/queue_options');
@@ -7,8 +7,13 @@ const { GUARD_OFF } = require('../db/session');
 // Without the test, the server would warn of each queue whose options differ. The last argument
 // accepts a queue that another runner creates at the same moment.
 const CREATE = `
-  SELECT qlog.queue_create($1::text, $2::jsonb, true), ${GUARD_OFF}
+  SELECT qlog.queue_create($1::text, $2::jsonb, true)::text AS created, ${GUARD_OFF}
   WHERE NOT EXISTS (SELECT FROM qlog.qlog_queues WHERE queue = $1::text)`;
+
+// For any other role, the first pop finds the group, or says what is missing.
+const SUBSCRIBE = `
+  SELECT qlog.queue_subscribe($1::text, $2::text, 'oldest')::text AS added, ${GUARD_OFF}
+  WHERE qlog.has_queue_privilege($1::text, 'manage')`;
 
 const UNAPPLIED = `
   SELECT key FROM qlog.qlog_queues, jsonb_each_text($2::jsonb),
@@ -17,16 +22,38 @@ const UNAPPLIED = `
   ORDER BY key`;
 
 /**
+ * Subscribes the runner's named group if it is missing, and returns whether it was.
+ *
+ * Each queue begins with the default group. If that is gone, it was dropped on purpose, and a
+ * runner that has forgotten its group must not run all kept messages again.
+ * @param {import('../db/own_statements').OwnStatements} statements
+ * @param {string} queue
+ * @param {string | undefined} group
+ */
+async function subscribe(statements, queue, group) {
+  if (!group) return false;
+  const [row] = await statements.queryPatiently(SUBSCRIBE, [queue, group]);
+  return row?.added === 'true';
+}
+
+/**
  * Each queue has a transaction of its own, so that runners that start together cannot deadlock.
  * @param {import('../db/own_statements').OwnStatements} statements
- * @param {import('../rules/settings').Settings['queues']} queues
+ * @param {import('../rules/settings').Settings} settings
  * @param {import('./run').Services['log']} log
  */
-async function declareQueues(statements, queues, log) {
+async function declareQueues(statements, { queues, group }, log) {
   for (const { name, handling } of queues) {
     if (!handling.create) continue;
     const values = [name, JSON.stringify(handling.create)];
-    await statements.queryPatiently(CREATE, values);
+    const [row] = await statements.queryPatiently(CREATE, values);
+    if ((await subscribe(statements, name, group)) && row?.created !== 'true') {
+      const reason = new Error('it was missing, and the handler has the option create');
+      log(
+        `added the consumer group "${group}" to queue "${name}", from its oldest message on:`,
+        reason,
+      );
+    }
     const rows = await statements.queryPatiently(UNAPPLIED, values);
     if (rows.length === 0) continue;
     const unapplied = rows.map(({ key }) => key).join(', ');

@@ -1,4 +1,8 @@
-"""Comparing an option that the application wants with the one that a queue has."""
+"""Reading the options that hold on the server, and comparing them with the wanted ones."""
+
+from __future__ import annotations
+
+from .sql_text import literal
 
 # A condition on the texts `key`, `value` and `kept`. The last two are NULL if the option is unset.
 # The server shows a value in its own form, as "120 s" for "2 min", so that form tells the type.
@@ -12,3 +16,13 @@ DIFFERS = """CASE
     WHEN kept ~ '^[0-9]+ ' THEN CAST(value AS interval) = CAST(kept AS interval)
     WHEN kept ~ '^[-0-9]+$' THEN pg_size_bytes(value) = CAST(kept AS bigint)
     ELSE lower(value) = kept END IS NOT TRUE"""
+
+
+def options_for(group: str | None) -> str:
+    """Return SQL for the options that hold for a group, from the row `q` of qlog_queues.
+
+    Only a named group has options of its own. to_jsonb() gives NULL where the view lacks them.
+    """
+    if not group:
+        return "q.options"
+    return f"(q.options || coalesce(to_jsonb(q) -> 'group_options' -> {literal(group)}, '{{}}'))"

@@ -38,7 +38,7 @@ class Policy(NamedTuple):
 
     @staticmethod
     def of_options(options: dict[str, Any]) -> Policy:
-        """Read the column `options` of qlog_queues."""
+        """Read the column `options` of qlog_queues, with those of the group laid over it."""
         return Policy(
             # The option `ordered` is about the messages that have no partition.
             orders_default=bool(options.get("ordered")),
