@@ -50,7 +50,6 @@ async function steer(client, queue) {
   }
   await assert.rejects(pauseQueue(client, queue, { partition: 7, side: 'pop' }), /takes no side/);
   await assert.rejects(resumeQueue(client, queue, { partition: undefined }), /must be a key/);
-  await assert.rejects(resumeQueue(client, queue, { group: '' }), /needs a partition/);
   await jobCancel(client, queue, keyed);
 
   const ids = await pushBatch(client, queue, [1, 2, 3, 2n ** 60n, 5]);

@@ -81,7 +81,7 @@ def test_each_function_with_a_name_that_looks_like_a_value(library, queue):
             assert (status.state, status.visible_at) == ("paused", None)
             await call("resume_queue", partition=7, group=group)
             assert (await call("job_status", third)).state == "ready"
-        for wrong in {}, {"side": "pop", "partition": 7}, {"side": "pop", "group": ""}:
+        for wrong in {}, {"side": "pop", "partition": 7}:
             with pytest.raises(TypeError):
                 await call("pause_queue", **wrong)
         await call("pause_queue", side="pop")

@@ -1,6 +1,7 @@
 // Defined queues and steering. The compiler fails if it accepts a line that is marked as an error.
 import { Pool } from 'pg';
 import { Runner, defineQueue, ensureQueue, flowOpen, jobReschedule, queueCounts } from 'qlog-pg';
+import { jobCancel, pauseQueue, resumeQueue } from 'qlog-pg';
 
 const db = new Pool();
 const mails = defineQueue<{ to: string }>('mails', { options: { retryLimit: 5 } });
@@ -24,6 +25,12 @@ export async function right(): Promise<number> {
   await numbers.pushBatch(db, [1, 2]);
   await ensureQueue(db, mails.name, mails.options);
   await ensureQueue(db, mails);
+  await ensureQueue(db, mails, { group: 'billing', startAt: 'oldest', retryLimit: 3 });
+  await pauseQueue(db, mails, { group: 'billing', side: 'pop' });
+  await resumeQueue(db, mails, { group: 'billing' });
+  await jobCancel(db, mails, 'id', { group: 'billing' });
+  await jobReschedule(db, mails, 'id', { group: 'billing', delay: '1 h' });
+  await queueCounts(db, mails, { group: 'billing' });
   await flowOpen(db, mails, { to: 'ann' });
   await runner.runJob(db, 'mails', 7);
   return (await queueCounts(db, mails.name)).ready;
@@ -52,6 +59,12 @@ export async function wrong(): Promise<void> {
   numbers.batchHandler((batch: { jobs: { payload: string }[] }) => batch, { batch: 9 });
   // @ts-expect-error: The option is misspelled.
   await ensureQueue(db, 'mails', { retryLimt: 1 });
+  // @ts-expect-error: A start needs a group.
+  await ensureQueue(db, 'mails', { startAt: 'oldest' });
+  // @ts-expect-error: Only a queue has this option.
+  await ensureQueue(db, 'mails', { group: 'billing', lease: '1 h' });
+  // @ts-expect-error: The group is an option.
+  await jobCancel(db, mails, 'id', 'billing');
   // @ts-expect-error: It takes one of the two.
   await jobReschedule(db, 'mails', 'id', { at: new Date(), delay: '1 h' });
   // @ts-expect-error: A dead job has no db.
