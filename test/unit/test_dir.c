@@ -310,7 +310,7 @@ test_identity_is_checked(void)
 	CHECK_STR(err.file, "IDENTITY");
 	CHECK_U64(open_dir(QC_LAYOUT_HIERARCHICAL, &identity), QC_CONFLICT);
 
-	replace_file("IDENTITY", "format_version = 9\nanything else\n");
+	replace_file("IDENTITY", "format_version = 99\nanything else\n");
 	CHECK_U64(open_dir(QC_LAYOUT_FLAT, &identity), QC_VERSION);
 	replace_file("IDENTITY", "format_version = 1\ndirectory_id = 5\nsystem_identifier = 7001\n");
 	CHECK_U64(open_dir(QC_LAYOUT_FLAT, &identity), QC_DAMAGED);

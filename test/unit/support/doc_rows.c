@@ -13,16 +13,18 @@
 #define NAMED		202
 
 const DocRow doc_rows[DOC_ROWS] = {
-	{"row mark", QC_ROW_MARK, 0},
-	{"row log", QC_ROW_LOG, 1},
-	{"row queue", QC_ROW_QUEUE, 0},
-	{"row group", QC_ROW_GROUP, 1},
-	{"row partition", QC_ROW_PARTITION, 3},
-	{"row lease", QC_ROW_LEASE, 0},
-	{"row cursor", QC_ROW_CURSOR, 0},
-	{"row open entry", QC_ROW_UNSETTLED, 0},
-	{"row dead letter", QC_ROW_SIDE_ITEM, 0},
-	{"row delayed message", QC_ROW_SIDE_ITEM, 1}
+	{"row mark", QC_ROW_MARK, 0, false},
+	{"row log", QC_ROW_LOG, 1, false},
+	{"row queue", QC_ROW_QUEUE, 0, false},
+	{"row group", QC_ROW_GROUP, 1, false},
+	{"row partition", QC_ROW_PARTITION, 3, false},
+	{"row lease", QC_ROW_LEASE, 0, false},
+	{"row cursor", QC_ROW_CURSOR, 0, false},
+	{"row open entry", QC_ROW_UNSETTLED, 0, false},
+	{"row dead letter", QC_ROW_SIDE_ITEM, 0, false},
+	{"row delayed message", QC_ROW_SIDE_ITEM, 1, false},
+	{"row group with definition", QC_ROW_GROUP, 1, true},
+	{"row open entry with definition", QC_ROW_UNSETTLED, 1, true}
 };
 
 /* A queue of everything: a group, a lease, a dead letter, a delayed message, an entry that is not settled. */
@@ -50,6 +52,20 @@ play(Machine *m)
 	(void) machine_log(m, UINT64_C(0x100000002), false, NULL);
 }
 
+/* The group is paused with a retry_limit of 3, and an entry that is not settled resumes it. */
+static void
+play_definitions(Machine *m)
+{
+	static const uint8_t options[] = {QC_OPT_RETRY_LIMIT, 3, 0, 0, 0, 0, 0, 0, 0};
+	QcGroupAlter alter = {.queue = 1, .flags = QC_QUEUE_NO_POP, .name = {(const uint8_t *) "g", 1}, .options = {options, sizeof(options)}};
+
+	machine_op_effect(m, QC_EFFECT_GROUP_ALTER, &alter, NULL, 0, 0);
+	(void) machine_log(m, 0, true, NULL);
+	alter.flags = 0;
+	machine_op_effect(m, QC_EFFECT_GROUP_ALTER, &alter, NULL, 0, 0);
+	(void) machine_log(m, UINT64_C(0x100000003), false, NULL);
+}
+
 size_t
 doc_row(const DocRow *row, uint8_t out[SAMPLE_MAX])
 {
@@ -59,6 +75,8 @@ doc_row(const DocRow *row, uint8_t out[SAMPLE_MAX])
 
 	machine_begin(&m);
 	play(&m);
+	if (row->defined)
+		play_definitions(&m);
 	rows_take(&m.rows, m.st);
 	for (size_t i = 0; i < m.rows.count && len == 0; i++)
 	{

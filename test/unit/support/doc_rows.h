@@ -9,7 +9,7 @@
 
 #include "sample.h"
 
-#define DOC_ROWS 10
+#define DOC_ROWS 12
 
 /* Name of the example's block, and its kind. */
 typedef struct DocRow
@@ -17,6 +17,7 @@ typedef struct DocRow
 	const char *name;
 	uint8_t		kind;
 	uint32_t	number;			/* which of its kind, in the order of the keys */
+	bool		defined;		/* it is taken after the group has got definitions */
 } DocRow;
 
 extern const DocRow doc_rows[DOC_ROWS];
