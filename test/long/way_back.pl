@@ -20,7 +20,7 @@ my $last_release = QlogHistory::last_release();
 my ($format) = slurp_file("$ENV{TEST_INPUTS}/src/core/dir/dir.h") =~ /^#define QC_DIR_VERSION (\d+)/m;
 my ($last_format) = slurp_file("$ENV{TEST_INPUTS}/test/stored/$last_release.formats") =~ /^(\d+) \w+ data directory$/m;
 
-plan skip_all => "$release has another stored format than $last_release" if $format != $last_format;
+plan skip_all => "$last_release refuses the stored format of $release" if $format != $last_format;
 plan skip_all => 'the last release is built from the git history' unless $ENV{TEST_RELEASED};
 
 sub start_with
