@@ -18,6 +18,7 @@
  *	 sim_cluster_guard.c	its guards and checkpoints
  *	 sim_cluster_lock.c		locks on messages, and the checks of pops that meet them
  *	 sim_cluster_reason.c	nacks, and the check of their reasons
+ *	 sim_cluster_group.c	the pauses and limits of groups, and their check
  *	 sim_cluster_check.c	the oracle
  *	 sim_cluster_run.c		the events of the scenarios "cluster-sync" and "cluster-async"
  *	 sim_cluster_damage.c	damaged logs, which the WAL mends
@@ -120,6 +121,9 @@ typedef struct ClusterTxn
 	uint64_t	creates;		/* a queue, or 0 */
 	uint64_t	drops;
 	uint64_t	localizes;		/* a queue that gets the option "none", or 0 */
+	uint64_t	defines;		/* a queue whose default group gets a definition, or 0 */
+	bool		pauses;			/* that definition has a pause */
+	int64_t		places;			/* and this concurrency_limit, unless it is 0 */
 } ClusterTxn;
 
 /* Everything that a node forgets in a crash. */
@@ -317,6 +321,17 @@ extern void reason_nack(Node *node, ClusterTxn *txn, const QcLease *lease);
 
 /* Does the flight show the reason of its last committed nack, or none if it has failed in another way since? */
 extern bool reason_is_right(Node *node, const bool *committed, uint64_t queue, const QcFlight *flight);
+
+/* sim_cluster_group.c */
+
+/* Stage a new definition for the default group of a queue, and note it in `txn`. */
+extern void group_stage_definition(Node *node, ClusterTxn *txn, uint64_t queue);
+
+/* Does a primary's WAL say that the queue's default group is paused? */
+extern bool group_is_paused(const Node *node, uint64_t queue);
+
+/* Compare the groups' definitions with those that have committed up to lsn. No entry may be undecided. */
+extern void group_check(Node *node, uint64_t lsn);
 
 /* sim_cluster_check.c */
 extern void check_digest(Node *node, uint64_t lsn);

@@ -101,6 +101,8 @@ check_follower(Node *node)
 		if (queue != NULL && !qc_queue_travels(st, queue))
 			check_that(node, queue->visible == 0, "a follower has local messages:", id, queue->visible);
 	}
+	if (st->nunsettled == st->ndecided)
+		group_check(node, node->m.replayed);
 	lock_check(node);
 	check_digest(node, node->m.replayed);
 }
@@ -348,6 +350,7 @@ check_primary(Node *node)
 			check_queue(node, &expected, queue);
 	}
 	check_epochs(node);
+	group_check(node, node->end);
 	lock_check(node);
 	check_digest(node, node->end);
 }

@@ -163,7 +163,7 @@ lock_check_choice(Node *node, const QcPopRequest *request, const QcRun *run, uin
 		lock_expect(node, holder == NULL || (lock_backend(node, holder) == request->backend && !lock_spares(partition->id, at, 0)),
 					"a pop ignores the lock on", queue, at);
 	}
-	if (chosen > 0 || CLUSTER_ORDERED(queue) || qc_partition_stale(st, partition))
+	if (chosen > 0 || CLUSTER_ORDERED(queue) || qc_partition_stale(st, partition) || group_is_paused(node, queue))
 		return;
 	lock_expect(node, cursor->retry.head == 0, "a pop misses a retry before", queue, cursor->fetch);
 	for (uint64_t at = cursor->fetch; at < partition->stable; at = qc_skip_aborted(st, partition, at + 1))

@@ -541,6 +541,8 @@ work_pop(Node *node, QcQueue *queue, const ClusterLocker *own)
 		if (offer.count == 0 || !work_offer(node, &offer))
 			return;
 	node_trace(node, "pops");
+	if (node_alive(node) && group_is_paused(node, queue->id))
+		(void) sim_world_fail(w, "node %u, queue %u: a paused group gets messages", node->number, (unsigned) queue->id);
 	item = (QcDeliverItem) {run.partition, run.first, run.count, run.attempt, 0};
 	stage_effect(QC_EFFECT_DELIVER, &deliver, &item, sizeof(item), 1);
 	stage_needs(run.count, 1);
@@ -668,27 +670,54 @@ work_create(Node *node, int64_t replication, bool surely)
 		work_finish(node, txn, surely);
 }
 
-/* Stop a queue from travelling. The entry is ordered, so its commit logs the decision (C11). */
+/* Commit a transaction whose entry is ordered, and log its decision (C11). */
+static void
+work_commit_ordered(Node *node, ClusterTxn *txn)
+{
+	QcDecision	decision = {txn->timeline};
+	QcDecisionItem item = {.seq = txn->seq, .committed = 1};
+
+	work_insert_commit(node, txn);
+	work_await(node, txn);
+	item.lsn = node->m.visible_lsn;
+	stage_effect(QC_EFFECT_DECISION, &decision, &item, sizeof(item), 1);
+	if (work_log(node, NULL))
+		(void) node_flush(node);
+}
+
+/* Stop a queue from travelling. */
 static void
 work_localize(Node *node, uint64_t queue)
 {
 	ClusterTxn *txn = work_begin(node, true);
 	QcQueueAlter alter = {queue, 10, 0, work_name(queue), work_options(queue, QC_REPLICATION_NONE)};
-	QcDecision	decision = {txn->timeline};
-	QcDecisionItem item = {.committed = 1};
 
 	node_trace(node, "alters a queue");
 	txn->localizes = queue;
 	stage_effect(QC_EFFECT_QUEUE_ALTER, &alter, NULL, 0, 0);
+	if (work_log(node, txn))
+		work_commit_ordered(node, txn);
+}
+
+/* Pause, resume or limit a group. A checkpoint may come before the transaction commits or rolls back. */
+static void
+work_define_group(Node *node)
+{
+	SimWorld   *w = node->cluster->w;
+	ClusterTxn *txn = work_begin(node, true);
+
+	node_trace(node, "alters a group");
+	group_stage_definition(node, txn, work_any_queue(node)->id);
 	if (!work_log(node, txn))
 		return;
-	work_insert_commit(node, txn);
-	work_await(node, txn);
-	item.seq = txn->seq;
-	item.lsn = node->m.visible_lsn;
-	stage_effect(QC_EFFECT_DECISION, &decision, &item, sizeof(item), 1);
-	if (work_log(node, NULL))
-		(void) node_flush(node);
+	if (sim_chance(w, 20))
+		node_checkpoint(node);
+	if (!node_alive(node))
+		return;
+	if (sim_chance(w, w->config.rollback))
+		work_end(node, txn, false, false);
+	else
+		work_commit_ordered(node, txn);
 }
 
 /* Create, alter or drop a queue. A drop waits for the transactions that may use it. */
@@ -758,8 +787,10 @@ work_step(Node *node)
 		work_redrive(node);
 	else if (lot < 6 && !w->config.no_deletes)
 		work_delete(node);
-	else if (lot < 42)
+	else if (lot < 40)
 		work_transaction(node);
+	else if (lot < 42)
+		work_define_group(node);
 	else if (lot < 54)
 		work_pop(node, work_any_queue(node), NULL);
 	else if (lot < 57)

@@ -3,7 +3,7 @@
  *		Clients of a simulated server change consumer groups and purge; pops look at partitions that their group has not looked
  *		at.
  *
- * The steps of src/pg/sql/group.c, pg/sql/purge.c and pg/message/group.c.
+ * The steps of src/pg/sql/group.c, pg/sql/group_alter.c, pg/sql/purge.c and pg/message/group.c.
  */
 #include "sim_server.h"
 
@@ -11,6 +11,7 @@
 #include "core/delivery/group.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/standing.h"
+#include "core/state/group_definition.h"
 #include "core/state/range.h"
 
 #define POSITION_MAX 30
@@ -23,6 +24,12 @@ static const uint8_t starts[] = {
 	[SIM_FROM_NEW] = QC_START_NEW,
 	[SIM_FROM_POSITION] = QC_START_POSITION,
 	[SIM_FROM_TIME] = QC_START_TIME
+};
+
+static const QcOption own_options[SIM_OWN_COUNT] = {
+	[SIM_OWN_RETRIES] = QC_OPT_RETRY_LIMIT,
+	[SIM_OWN_PLACES] = QC_OPT_CONCURRENCY_LIMIT,
+	[SIM_OWN_RATE] = QC_OPT_RATE_LIMIT
 };
 
 /* A time at which there is something to tell apart, if there is one. */
@@ -103,6 +110,36 @@ choose_seek(SimProc *p, QcQueue *queue, SimChanging *changing)
 	seek->successor = change->id = queue->next_group++;
 }
 
+/* Pause the group or resume it, and give it other limits. */
+static void
+choose_definition(SimProc *p, const QcQueue *queue, const SimGroup *group, SimChanging *changing)
+{
+	SimWorld   *w = p->world;
+	SimDefinition *definition = &changing->change.definition;
+	QcOptions	options = {0};
+	QcWriter	writer;
+
+	definition->paused = !group->definition.paused && sim_chance(w, 40);
+	for (int i = 0; i < SIM_OWN_COUNT; i++)
+	{
+		if (!sim_chance(w, 40))
+			continue;
+		definition->has[i] = true;
+		definition->value[i] = (int64_t) sim_below(w, 5) * (i == SIM_OWN_RATE ? 15 : 1);
+		options.set |= QC_OPTION_BIT(own_options[i]);
+		options.value[own_options[i]] = definition->value[i];
+	}
+	qc_writer_init(&writer, sim_arena_take(&p->arena, QC_OPTIONS_ENCODED_MAX), QC_OPTIONS_ENCODED_MAX);
+	qc_options_put(&writer, &options);
+	changing->change.kind = SIM_DEFINE;
+	changing->kind = QC_EFFECT_GROUP_ALTER;
+	changing->effect.alter = (QcGroupAlter)
+	{
+		.queue = queue->id, .flags = definition->paused ? QC_QUEUE_NO_POP : 0,
+		.name = sim_group_name(changing->change.group), .options = {writer.buf, (uint16_t) writer.len}
+	};
+}
+
 static void
 choose_group(SimProc *p, QcQueue *queue, SimChanging *changing)
 {
@@ -131,6 +168,8 @@ choose_group(SimProc *p, QcQueue *queue, SimChanging *changing)
 			.queue = queue->id, .group = change->id
 		};
 	}
+	else if (sim_chance(p->world, group->definition.paused ? 60 : 35))
+		choose_definition(p, queue, group, changing);
 	else
 		choose_seek(p, queue, changing);
 }
@@ -200,6 +239,19 @@ sim_change_end(SimProc *p, SimChanging *changing)
 }
 
 /* ---- looking ---- */
+
+SimDefinition
+sim_group_definition(const QcState *st, const QcGroup *group)
+{
+	SimDefinition definition = {.paused = qc_group_is_paused(st, group)};
+
+	for (int i = 0; i < SIM_OWN_COUNT; i++)
+	{
+		definition.has[i] = (qc_group_own_options(st, group) & QC_OPTION_BIT(own_options[i])) != 0;
+		definition.value[i] = definition.has[i] ? qc_group_options(st, group)->value[own_options[i]] : 0;
+	}
+	return definition;
+}
 
 /* Where the group begins in a partition: the first message that was pushed at this time or later. */
 static bool

@@ -293,6 +293,7 @@ look_at_queue(Look *look, QcQueue *queue)
 			return sim_world_fail(look->server->world, "a group is in state %u after recovery", group->state);
 		shown->groups[group_number(st, group)] = group->id;
 		shown->sides[group_number(st, group)] = group->dead_partition;
+		shown->definitions[group_number(st, group)] = sim_group_definition(st, group);
 	}
 	look->nqueues++;
 	if (shown->damaged && !look->server->world->allow_damage)

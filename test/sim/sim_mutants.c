@@ -99,6 +99,9 @@ static const Mutant mutants[] = {
 	{"a rescue forgets the entries that only the logs have", QC_MUTANT_RESCUE_KEEPS_NOTHING, {"damage-sector-carried", "damage-sector"}},
 	{"the logs may end before the witness, whatever the WAL lacks", QC_MUTANT_LOST_END_TRUSTED, {"cluster-mend-local"}},
 	{"a short log needs no grant, whatever the WAL lacks", QC_MUTANT_SHORT_LOG_TRUSTED, {"cluster-mend"}},
+	{"a seek loses the definition of its group", QC_MUTANT_SEEK_UNDEFINES, {"life-groups"}},
+	{"a checkpoint forgets the definition of a group", QC_MUTANT_DEFINITION_UNSTORED, {"life-groups"}},
+	{"... on some server of a cluster", QC_MUTANT_DEFINITION_UNSTORED, {"cluster-sync"}},
 };
 
 /* Run a seed with this fault. */

@@ -218,7 +218,7 @@ sim_oracle_redrive(SimOracle *o, const SimRedrive *redrive)
 uint32_t
 sim_oracle_change(SimOracle *o, const SimChange *change)
 {
-	static const char *const kinds[] = {"makes", "drops", "seeks", "purges, not"};
+	static const char *const kinds[] = {"makes", "drops", "seeks", "purges, not", "defines"};
 
 	o->changes = grow(o->changes, &o->cap_changes, o->nchanges, sizeof(SimChange));
 	sim_trace(o, "txn %u %s group %u of queue %u, partition %d, start %d at %lld", change->txn,
@@ -447,6 +447,13 @@ sim_oracle_happens(SimOracle *o, uint32_t number)
 	{
 		group->there = false;
 		group->dropped_at = o->clock;
+		group->definition = (SimDefinition) {0};
+	}
+	else if (change->kind == SIM_DEFINE)
+	{
+		group->definition = change->definition;
+		if (change->definition.has[SIM_OWN_RETRIES])
+			group->retry_limits |= 1u << change->definition.value[SIM_OWN_RETRIES];
 	}
 	else
 	{
@@ -465,6 +472,28 @@ static const SimQueue *
 queue_of_message(const SimOracle *o, const SimMessage *m)
 {
 	return &o->queues[m->queue];
+}
+
+bool
+sim_oracle_group_gets(SimOracle *o, uint32_t queue, uint32_t group, uint64_t leased)
+{
+	const SimDefinition *definition = &o->queues[queue].groups[group].definition;
+	uint64_t	places = (uint64_t) definition->value[SIM_OWN_PLACES];
+
+	if (definition->paused)
+		return sim_oracle_complain(o, "group %u of queue %u gets messages while it is paused", group, queue);
+	if (places != 0 && leased > places)
+		return sim_oracle_complain(o, "group %u of queue %u has more messages leased than its own limit allows", group, queue);
+	return true;
+}
+
+/* Is this attempt beyond each limit of retries that the group has had? */
+static bool
+is_beyond_limits(const SimQueue *queue, uint32_t group, uint32_t attempt)
+{
+	if (queue->limit < 0 || attempt <= (uint32_t) queue->limit + 1)
+		return false;
+	return attempt > 32 || queue->groups[group].retry_limits >> (attempt - 1) == 0;
 }
 
 /* The message that is shown, SIM_NONE when it was never pushed there. */
@@ -519,8 +548,7 @@ judge_delivery(SimOracle *o, const SimMessage *m, const SimSeen *seen, uint64_t 
 	if (use->died)
 		return sim_oracle_complain(o, "message %u of transaction %u is delivered after it died",
 								   seen->index, m->txn);
-	if (queue_of_message(o, m)->limit >= 0 &&
-		seen->attempt > (uint32_t) queue_of_message(o, m)->limit + 1)
+	if (is_beyond_limits(queue_of_message(o, m), seen->group, seen->attempt))
 		return sim_oracle_complain(o, "message %u of transaction %u is delivered for the %u. time, beyond its limit",
 								   seen->index, m->txn, seen->attempt);
 	if (m->removed || m->gone)
@@ -867,6 +895,6 @@ sim_oracle_expected(const SimOracle *o, uint8_t *expected)
 			(t->fate != SIM_COMMITTED && t->fate != SIM_WEAK && t->fate != SIM_IN))
 			continue;
 		for (uint32_t g = 0; g < SIM_GROUPS; g++)
-			expected[i] |= is_expected(o, m, g);
+			expected[i] |= is_expected(o, m, g) && !o->queues[m->queue].groups[g].definition.paused;
 	}
 }

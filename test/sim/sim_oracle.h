@@ -21,6 +21,8 @@
  *	 - all of this holds for every consumer group on its own.	A group begins, is sought or ends with its transaction, and
  *	   then stands where that says: what was certainly pushed before is passed over or not as the rule has it, what was
  *	   pushed afterwards is delivered, and what was acknowledged before a seek does not count behind it;
+ *	 - a group has the definition that it was last given, also after a seek, and a new one has none.  It gets nothing while it
+ *	   is paused, and no more than its own limits allow;
  *	 - what was committed before a purge began is gone, unless a consumer holds it, or it stands behind something that was
  *	   not decided then; what was pushed after it is not;
  *	 - a redriven letter is gone exactly if the transaction is there that pushes its copy;
@@ -153,6 +155,23 @@ typedef struct SimAnswer
 	bool		dead;			/* rejected: a copy stands in the dead side queue */
 } SimAnswer;
 
+/* An option that a group may have of its own. */
+typedef enum SimOwn
+{
+	SIM_OWN_RETRIES,
+	SIM_OWN_PLACES,				/* messages that may be leased at once; 0 = any number */
+	SIM_OWN_RATE,
+	SIM_OWN_COUNT
+} SimOwn;
+
+/* The pause of a group, and its own options. All zeros mean that it follows its queue. */
+typedef struct SimDefinition
+{
+	bool		paused;
+	bool		has[SIM_OWN_COUNT];
+	int64_t		value[SIM_OWN_COUNT];	/* 0 unless it has the option */
+} SimDefinition;
+
 /* Where a group stands: as these changes of it say, SIM_NONE = at the first message. */
 typedef struct SimGroup
 {
@@ -162,6 +181,8 @@ typedef struct SimGroup
 	uint32_t	placed[SIM_PARTITIONS_MAX]; /* change that placed it in a partition */
 	uint64_t	placed_at[SIM_PARTITIONS_MAX];
 	uint64_t	dropped_at;		/* the last time */
+	SimDefinition definition;
+	uint32_t	retry_limits;	/* bit n: it has had n as its own limit of retries */
 } SimGroup;
 
 typedef struct SimQueue
@@ -184,7 +205,8 @@ typedef enum SimChangeKind
 	SIM_SUBSCRIBE,
 	SIM_UNSUBSCRIBE,
 	SIM_SEEK,
-	SIM_PURGE
+	SIM_PURGE,
+	SIM_DEFINE
 } SimChangeKind;
 
 typedef enum SimStart
@@ -209,6 +231,7 @@ typedef struct SimChange
 	uint32_t	partition;		/* SIM_NONE = all */
 	SimStart	start;
 	int64_t		start_at;
+	SimDefinition definition;	/* of SIM_DEFINE */
 	bool		over;			/* it has taken effect, or never will */
 	bool		happened;
 	bool		late;			/* ... in recovery, and nobody had been told */
@@ -308,6 +331,7 @@ typedef struct SimSeenQueue
 	uint32_t	owner;			/* SIM_FIRST_OWNER, or the owner of an alter */
 	uint64_t	groups[SIM_GROUPS]; /* the server's ids, UINT64_MAX = not there */
 	uint64_t	sides[SIM_GROUPS];	/* ... and those of their dead side queues, or 0 */
+	SimDefinition definitions[SIM_GROUPS];
 } SimSeenQueue;
 
 /* Positions of a partition from which retention has removed what was there. */
@@ -373,6 +397,9 @@ extern void sim_oracle_happens(SimOracle *o, uint32_t change);
 extern void sim_oracle_committed(SimOracle *o, uint32_t txn, bool sure, bool logged);
 extern void sim_oracle_aborted(SimOracle *o, uint32_t txn);
 
+/* The group gets messages now, after which it has so many leased. */
+extern bool sim_oracle_group_gets(SimOracle *o, uint32_t queue, uint32_t group, uint64_t leased);
+
 /* Something is delivered now, which sim_oracle_popped will tell: returns the moment. */
 extern uint64_t sim_oracle_pops(SimOracle *o);
 
@@ -419,7 +446,7 @@ extern void sim_oracle_crashed(SimOracle *o);
 /* Judge what the recovered server shows. */
 extern bool sim_oracle_recovered(SimOracle *o, const SimView *view);
 
-/* Messages that must be delivered: expected[m] = 1 when message m is there and some group has not done it. */
+/* Messages that must be delivered: expected[m] = 1 when message m is there and some group without a pause has not done it. */
 extern void sim_oracle_expected(const SimOracle *o, uint8_t *expected);
 
 /* Does the group pass over the message, as it stands? */

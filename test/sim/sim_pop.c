@@ -143,6 +143,7 @@ typedef struct Pop
 {
 	SimClient  *client;
 	uint64_t	queue;			/* id */
+	uint32_t	number;			/* ... and the oracle's number */
 	uint32_t	group;			/* number */
 	uint64_t	group_id;
 	uint32_t	batch;
@@ -186,7 +187,7 @@ static void
 check_limits(const Pop *pop, QcState *st, const QcPopRequest *request, const QcRun *runs, uint32_t nruns)
 {
 	int64_t		concurrency = request->queue->options.value[QC_OPT_PARTITION_CONCURRENCY];
-	uint64_t	places = (uint64_t) request->queue->options.value[QC_OPT_CONCURRENCY_LIMIT];
+	uint64_t	places = (uint64_t) qc_group_options(st, request->group)->value[QC_OPT_CONCURRENCY_LIMIT];
 	uint64_t	of_group = request->group->nleased;
 	uint32_t	taken = 0;
 
@@ -227,7 +228,7 @@ choose_runs(Pop *pop, QcState *st, QcRun *runs)
 		if (request.partition == NULL)
 			return 0;
 	}
-	if (qc_pop_is_limited(&request.queue->options))
+	if (qc_pop_is_limited(qc_group_options(st, request.group)))
 	{
 		uint32_t	allowed;
 
@@ -289,6 +290,7 @@ note_delivery(void *context, SimProc *p)
 		sim_place(st, QC_AT(st, QcPartition, cursor->partition), flight->position, flight->attempt,
 				  &flight->hint, &pop->places[pop->nplaces++]);
 	}
+	(void) sim_oracle_group_gets(p->world->oracle, pop->number, pop->group, QC_AT(st, QcGroup, lease->group)->nleased);
 	pop->moment = sim_oracle_pops(p->world->oracle);
 	qc_wait_popped(st, p->number, QC_AT(st, QcGroup, lease->group), true);
 }
@@ -398,6 +400,7 @@ sim_pop(SimClient *client, uint32_t name, uint32_t group, uint32_t batch, uint64
 	pop = sim_arena_take(&p->arena, sizeof(Pop));
 	pop->client = client;
 	pop->queue = p->world->oracle->queues[number].id;
+	pop->number = number;
 	pop->group = group;
 	pop->batch = batch < SIM_POP_MAX ? batch : SIM_POP_MAX;
 	pop->partition = partition;

@@ -459,6 +459,7 @@ typedef struct SimChanging
 		QcGroupDrop drop;
 		QcSeek		seek;
 		QcPurge		purge;
+		QcGroupAlter alter;
 	}			effect;
 	QcSeekItem	item;
 	uint32_t	nitems;
@@ -466,6 +467,9 @@ typedef struct SimChanging
 
 extern bool sim_change_begin(SimProc *p, uint32_t txn, SimChanging *changing);
 extern void sim_change_end(SimProc *p, SimChanging *changing);
+
+/* The definition that the server has for a group, in the oracle's terms. */
+extern SimDefinition sim_group_definition(const QcState *st, const QcGroup *group);
 
 /* Before a pop: the group looks at partitions that it has not looked at. */
 extern void sim_group_look(SimProc *p, uint64_t queue, uint32_t group);

@@ -51,6 +51,12 @@ match_queues(SimOracle *o, const SimView *view)
 	return true;
 }
 
+static bool
+is_same_definition(const SimDefinition *a, const SimDefinition *b)
+{
+	return a->paused == b->paused && memcmp(a->has, b->has, sizeof(a->has)) == 0 && memcmp(a->value, b->value, sizeof(a->value)) == 0;
+}
+
 /* Groups are there as the transactions say that changed them. */
 static bool
 judge_groups(SimOracle *o, const SimView *view)
@@ -69,9 +75,22 @@ judge_groups(SimOracle *o, const SimView *view)
 				return sim_oracle_complain(o, "group %u of queue %u has id %lld instead of %lld", g,
 										   queue->name, (long long) shown->groups[g],
 										   (long long) id);
+			if (!is_same_definition(&shown->definitions[g], &group->definition))
+				return sim_oracle_complain(o, "group %u of queue %u has another definition than it was given", g, queue->name);
 		}
 	}
 	return true;
+}
+
+/* May a message die at this attempt?  If its group has had other limits, it may have passed the one that is in force. */
+static bool
+may_die_at(const SimQueue *queue, uint32_t group, uint32_t attempt)
+{
+	uint32_t	own = queue->groups[group].retry_limits;
+
+	if (own == 0)
+		return (int64_t) attempt == (int64_t) queue->limit + 1;
+	return attempt >= 32 || (own & ((1u << attempt) - 1)) != 0 || (queue->limit >= 0 && attempt > (uint32_t) queue->limit);
 }
 
 /* A dead letter. */
@@ -83,7 +102,7 @@ match_letter(SimOracle *o, SimMessage *m, const SimSeen *seen)
 
 	if (!seen->died)
 		use->seen_dead++;
-	else if (use->seen_died++ > use->resets || (int64_t) seen->attempt != (int64_t) queue->limit + 1)
+	else if (use->seen_died++ > use->resets || !may_die_at(queue, seen->group, seen->attempt))
 		return sim_oracle_complain(o, "message %u of transaction %u died at attempt %u, for the %u. time",
 								   seen->index, seen->txn, seen->attempt, use->seen_died);
 	return true;

@@ -67,7 +67,7 @@ check_group(SimServer *server, const QcGroup *group)
 {
 	QcState    *st = server->st;
 	Waits		waits = count_waits(server, group);
-	uint64_t	places = (uint64_t) QC_AT(st, QcQueue, group->queue)->options.value[QC_OPT_CONCURRENCY_LIMIT];
+	uint64_t	places = (uint64_t) qc_group_options(st, group)->value[QC_OPT_CONCURRENCY_LIMIT];
 	uint64_t	ordered = 0;
 	uint64_t	competing = 0;
 
@@ -76,7 +76,7 @@ check_group(SimServer *server, const QcGroup *group)
 		return sim_world_fail(server->world, "waiters of a group are miscounted");
 
 	/* Nobody need be woken for more messages than the group's limits allow. */
-	if (waits.any == 0 || group->allowance.throttled || (places != 0 && group->nleased + waits.weight >= places))
+	if (waits.any == 0 || qc_group_is_paused(st, group) || group->allowance.throttled || (places != 0 && group->nleased + waits.weight >= places))
 		return true;
 	for (const QcCursor *cursor = QC_AT(st, QcCursor, group->ready.head); cursor != NULL;
 		 cursor = QC_AT(st, QcCursor, cursor->ready.next))

@@ -80,6 +80,8 @@ typedef enum QcMutant
 	QC_MUTANT_RESCUE_KEEPS_NOTHING, /* a rescue forgets the entries that only the logs have */
 	QC_MUTANT_LOST_END_TRUSTED, /* logs may end before the witness, whatever the WAL lacks */
 	QC_MUTANT_SHORT_LOG_TRUSTED,	/* a short log needs no grant, whatever the WAL lacks */
+	QC_MUTANT_SEEK_UNDEFINES,	/* a seek's successor does not get the group's definition */
+	QC_MUTANT_DEFINITION_UNSTORED,	/* the row of a group lacks its definition */
 } QcMutant;
 
 #ifdef QC_MUTANTS
