@@ -274,6 +274,13 @@ small ended 1 "variant 1 is caught: a push does not wait for a commit whose rows
 small ended 2 "variant 2 is caught: it waits, but keeps its first answer"
 small ended 3 "variant 3 is caught: it counts the transactions that end during its wait"
 
+small drop_group 0 "correct model"
+small drop_group 1 "variant 1 is caught: PRE_COMMIT does not look for work again"
+small drop_group 2 "variant 2 is caught: a group is replaced beside a push that is committing"
+small drop_group 3 "variant 3 is caught: the new group begins when it is settled"
+small drop_group 4 "variant 4 is caught: the call counts the arrivals after its scan"
+small drop_group 5 "variant 5 is caught: the start time is taken after the second check"
+
 small withdraw 0 "correct model"
 small withdraw 1 "variant 1 is caught: a leased twin is left alone"
 small withdraw 2 "variant 2 is caught: a twin that has come back before the settling stays"
