@@ -136,8 +136,9 @@ choose_definition(SimProc *p, const QcQueue *queue, const SimGroup *group, SimCh
 	changing->effect.alter = (QcGroupAlter)
 	{
 		.queue = queue->id, .flags = definition->paused ? QC_QUEUE_NO_POP : 0,
-		.name = sim_group_name(changing->change.group), .options = {writer.buf, (uint16_t) writer.len}
+		.name = sim_group_name(changing->change.group)
 	};
+	changing->effect.alter.options = (QcStr) {writer.buf, (uint16_t) writer.len};
 }
 
 static void
