@@ -61,7 +61,7 @@ active proctype dropper()
 	bool refused;
 	byte seen;
 	byte start_at;
-	byte checked;				/* the positions that could be delivered at the second check */
+	byte checked;				/* the positions that were taken at the second check */
 	byte i;
 
 	if
@@ -77,8 +77,8 @@ active proctype dropper()
 	/* PRE_COMMIT. */
 	d_step { clock++; start_at = clock }
 	d_step {
-		checked = stable;
-		refused = refused || (VARIANT != 1 && arrivals != seen && HAS_WORK) || (VARIANT != 2 && replaces && IS_PUSHING)
+		checked = next;
+		refused = refused || (VARIANT != 1 && arrivals != seen && HAS_WORK) || (VARIANT != 2 && IS_PUSHING)
 	}
 	if
 	:: VARIANT == 5 -> d_step { clock++; start_at = clock }

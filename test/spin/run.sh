@@ -276,7 +276,7 @@ small ended 3 "variant 3 is caught: it counts the transactions that end during i
 
 small drop_group 0 "correct model"
 small drop_group 1 "variant 1 is caught: PRE_COMMIT does not look for work again"
-small drop_group 2 "variant 2 is caught: a group is replaced beside a push that is committing"
+small drop_group 2 "variant 2 is caught: a group is dropped beside a push that is committing"
 small drop_group 3 "variant 3 is caught: the new group begins when it is settled"
 small drop_group 4 "variant 4 is caught: the call counts the arrivals after its scan"
 small drop_group 5 "variant 5 is caught: the start time is taken after the second check"

@@ -85,10 +85,64 @@ qc_load_u64(const uint8_t *at)
 }
 
 extern void qc_writer_init(QcWriter *w, void *buf, size_t cap);
-extern void qc_put_u8(QcWriter *w, uint8_t value);
-extern void qc_put_u16(QcWriter *w, uint16_t value);
-extern void qc_put_u32(QcWriter *w, uint32_t value);
-extern void qc_put_u64(QcWriter *w, uint64_t value);
+
+/*
+ * Advance the writer by len bytes and return their address. If they do not fit, set `full` and
+ * return NULL. This is the only code that moves a QcWriter forward, so a writer never has len > cap.
+ */
+static inline uint8_t *
+qc_put_room(QcWriter *w, size_t len)
+{
+	uint8_t    *at;
+
+	qc_assert(w->len <= w->cap);
+	if (w->full || len > w->cap - w->len)
+	{
+		w->full = true;
+		return NULL;
+	}
+	at = w->buf + w->len;
+	w->len += len;
+	return at;
+}
+
+/* These are inline because each pop and push encodes dozens of fields. */
+static inline void
+qc_put_u8(QcWriter *w, uint8_t value)
+{
+	uint8_t    *at = qc_put_room(w, 1);
+
+	if (at != NULL)
+		*at = value;
+}
+
+static inline void
+qc_put_u16(QcWriter *w, uint16_t value)
+{
+	uint8_t    *at = qc_put_room(w, 2);
+
+	if (at != NULL)
+		qc_store_u16(at, value);
+}
+
+static inline void
+qc_put_u32(QcWriter *w, uint32_t value)
+{
+	uint8_t    *at = qc_put_room(w, 4);
+
+	if (at != NULL)
+		qc_store_u32(at, value);
+}
+
+static inline void
+qc_put_u64(QcWriter *w, uint64_t value)
+{
+	uint8_t    *at = qc_put_room(w, 8);
+
+	if (at != NULL)
+		qc_store_u64(at, value);
+}
+
 extern void qc_put_bytes(QcWriter *w, const void *bytes, size_t len);
 
 /* Write a u16 length and then the bytes. A length above 65535 makes the writer full. */
