@@ -122,13 +122,17 @@ export const Action = v.variant('kind', [
   }),
   v.strictObject({ kind: v.picklist(['release', 'terminate']), queue, lease: v.pipe(v.string(), v.digits()) }),
   v.strictObject({ kind: v.picklist(['pause', 'resume']), queue, side: v.picklist(['push', 'pop', 'both']), skip_unaffected }),
+  v.strictObject({ kind: v.picklist(['pause-group', 'resume-group']), queue, group: v.string(), skip_unaffected }),
 
   // Without a group, this holds for all.
   v.strictObject({ kind: v.picklist(['pause-key', 'resume-key']), queue, key: v.string(), group: v.optional(v.string()) }),
   v.strictObject({ kind: v.picklist(['pause-schedule', 'resume-schedule', 'run-schedule']), queue, name: v.string(), skip_unaffected }),
   v.strictObject({ kind: v.picklist(['continue-flow', 'cancel-flow']), flow: v.pipe(v.string(), v.uuid('A flow id is a UUID.')) }),
+
+  // With a group, this changes the group's own options, and not the queue's.
   v.strictObject({
-    kind: v.literal('options'), queue, changes: v.pipe(v.array(v.strictObject({ name: v.string(), value: v.nullable(v.string()) })), v.nonEmpty()),
+    kind: v.literal('options'), queue, group: v.optional(v.string()),
+    changes: v.pipe(v.array(v.strictObject({ name: v.string(), value: v.nullable(v.string()) })), v.nonEmpty()),
   }),
 ]);
 

@@ -5,6 +5,7 @@ import type { BlockedKey, Blocker, Queue } from '../common/answers';
 import { useRead } from './api';
 import { limitBehind } from './limits';
 import { Listing, Loaded, Name, Time } from './parts';
+import { groupIsPaused } from './pauses';
 
 /** The reasons of qlog_blocked_partitions. */
 const REASONS: Record<string, string> = {
@@ -54,7 +55,8 @@ function Session({ blocker }: { blocker: Blocker }): ReactElement {
 
 function Key({ queue, blocked: { consumer_group, reason, blocked_until } }: { queue: Queue; blocked: BlockedKey }): ReactElement {
   const limit = limitBehind(reason, queue, consumer_group);
-  const text = reason === 'retry' && blocked_until === null ? IN_LINE : REASONS[reason];
+  const text = reason === 'retry' && blocked_until === null ? IN_LINE
+    : reason === 'pause' && groupIsPaused(queue, consumer_group) ? 'The consumer group is paused.' : REASONS[reason];
   return (
     <Alert color="yellow" title="It is due, but no worker can take it" role="note">
       {queue.groups.length > 1 && <>In the group <b><Name name={consumer_group} /></b>: </>}

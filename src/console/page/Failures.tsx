@@ -66,7 +66,11 @@ function Retried({ jobs, queues }: { jobs: number; queues: QueueOfFailure[] }): 
       <div className="counted" role="group" aria-label="Queues of the retry" tabIndex={0}>
         <Grid rows={retried} columns={[
           { title: 'Queue', is: ['main'], cell: (row) => (
-            <div className="titled"><Name name={row.queue} />{row.is_paused && <Badge color="yellow">pops paused</Badge>}</div>
+            <div className="titled">
+              <Name name={row.queue} />
+              {row.is_paused && <Badge color="yellow">pops paused</Badge>}
+              {row.has_paused_group && <Badge color="yellow">group paused</Badge>}
+            </div>
           ) },
           { title: 'Jobs', is: ['number'], cell: (row) => <Count n={row.jobs ?? 0} /> },
         ]} />

@@ -1,23 +1,23 @@
 // The options of a queue. Several changes are saved in one transaction.
 import { Alert, Button, Group, NativeSelect, SimpleGrid, Text, TextInput } from '@mantine/core';
 import { useState } from 'react';
-import type { ReactElement } from 'react';
+import type { ReactElement, ReactNode } from 'react';
 import type { Queue } from '../common/answers';
 import { OPTIONS, removesMessages } from '../common/options';
 import type { Option } from '../common/options';
 import { ActionDialog, useDialog } from './ActionDialog';
 import { plural } from './format';
-import { Grid, Panel } from './parts';
+import { Grid, Name, Panel } from './parts';
 import { QueueFrame } from './QueueFrame';
 
 /** qlog prints every duration in seconds. */
-function readable(value: string): string {
+export function readable(value: string): string {
   const seconds = Number(value.match(/^(\d+) s$/)?.[1]);
   const [unit, size] = Object.entries({ d: 86400, h: 3600, min: 60 }).find(([, each]) => seconds > 0 && seconds % each === 0) ?? [];
   return size ? `${seconds / size} ${unit}` : value;
 }
 
-function Field({ option, value, onChange }: { option: Option; value: string; onChange?: (value: string) => void }): ReactElement {
+export function Field({ option, value, onChange }: { option: Option; value: string; onChange?: (value: string) => void }): ReactElement {
   const { name, meaning, standard, choices } = option;
   const common = { 'size': 'xs', 'aria-label': name, value, 'onChange': (event: { target: { value: string } }) => onChange?.(event.target.value) };
   return (
@@ -42,6 +42,15 @@ function Understood({ names, before, after }: { names: string[]; before: Queue['
   );
 }
 
+/** Names the groups that have their own value of any of these options, and so do not follow the queue. */
+function Overrides({ queue: { groups }, names }: { queue: Queue; names: string[] }): ReactNode {
+  return groups.flatMap(({ consumer_group, own_options }) => names.filter((name) => name in own_options).map((name) => (
+    <Text key={JSON.stringify([consumer_group, name])} size="xs" mt={4} role="note">
+      The group <b><Name name={consumer_group} /></b> keeps its own <span className="mono">{name}</span> of {readable(String(own_options[name]))}.
+    </Text>
+  )));
+}
+
 function Form({ queue }: { queue: Queue }): ReactElement {
   const open = useDialog();
   const [edits, setEdits] = useState<Record<string, string>>({});
@@ -55,6 +64,7 @@ function Form({ queue }: { queue: Queue }): ReactElement {
       effect={(n, { options = {} }) => (
         <>
           <Understood names={changes.map(({ name }) => name)} before={queue.options} after={options} />
+          <Overrides queue={queue} names={changes.map(({ name }) => name)} />
           {removes && <Alert color="red" mt="sm">Retention removes messages whether or not they were read. Up to <b>{plural(n, 'unfinished message')}</b> may go at once.</Alert>}
         </>
       )} />,
@@ -72,6 +82,7 @@ function Form({ queue }: { queue: Queue }): ReactElement {
               <Field key={option.name} option={option} value={edits[option.name] ?? stored(option.name)}
                 onChange={queue.may.manage && !option.fixed ? (value) => setEdits({ ...edits, [option.name]: value }) : undefined} />
             ))}
+            <Overrides queue={queue} names={options.map(({ name }) => name)} />
           </Panel>
         ))}
       </SimpleGrid>

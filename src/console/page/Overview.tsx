@@ -9,11 +9,13 @@ import { BackOff } from './BackOff';
 import { KeyButton, LeaseDialog } from './dialogs';
 import { Findings, useHealth } from './Findings';
 import { count, duration, partOf, plural, short } from './format';
+import { Groups } from './Groups';
 import { HeldKeys } from './HeldKeys';
 import { Holder } from './Holders';
 import { limitBehind } from './limits';
 import { Pages, useSkip } from './Pages';
 import { Count, Empty, Figures, Go, Grid, Loaded, Name, Panel, Time } from './parts';
+import { groupIsPaused, popsArePaused } from './pauses';
 import { Plot } from './Plot';
 import type { Chart } from './Plot';
 import { QueueFrame } from './QueueFrame';
@@ -63,33 +65,16 @@ function Plots({ queue }: { queue: string }): ReactElement {
   );
 }
 
-function Groups({ queue: { queue, groups } }: { queue: Queue }): ReactElement {
-  return (
-    <Panel title="Consumer groups">
-      {groups.length === 0 ? <Empty>The queue has no group, so nobody can pop it.</Empty> : (
-        <Grid rows={groups} columns={[
-          { title: 'Group', is: ['main'], cell: (row) => <Go href={to('messages', { queue, group: row.consumer_group })}><Name name={row.consumer_group} /></Go> },
-          { title: 'Lag', is: ['number'], cell: (row) => <Count n={row.lag} /> },
-          { title: 'Oldest', is: ['number'], cell: (row) => duration(row.oldest_unacked_age) },
-          { title: 'Blocked', is: ['number', 'wide'], cell: (row) => <Count n={row.blocked} /> },
-          { title: 'Leased', is: ['number', 'wide'], cell: (row) => <Count n={row.leased} /> },
-          { title: 'Failures in a row', is: ['number', 'wide'], cell: (row) => <Count n={row.failures} alarming /> },
-          { title: 'Last pop', is: ['number'], cell: (row) => <Time at={row.last_pop} none="never" /> },
-          { title: 'Last asked', is: ['number', 'wide'], cell: (row) => (row.waiters > 0 ? `${count(row.waiters)} waiting` : <Time at={row.last_poll} />) },
-        ]} />
-      )}
-    </Panel>
-  );
-}
-
 function because(reason: string, queue: Queue, group: string): string {
+  if (reason === 'pause' && groupIsPaused(queue, group)) return 'its group is paused';
   const limit = limitBehind(reason, queue, group);
   return limit === undefined ? BLOCKED_BY[reason] ?? reason.replace(/^lock by /, 'a message is locked by ') : `${limit} is reached`;
 }
 
 function Keys({ queue: details }: { queue: Queue }): ReactElement {
   const { queue, groups } = details;
-  const popsArePaused = details.paused === 'pop' || details.paused === 'both';
+  const stateBehind = (reason: string, group: string): string | undefined =>
+    ({ lease: 'leased', retry: 'retrying', delay: 'delayed', pause: popsArePaused(details) || groupIsPaused(details, group) ? undefined : 'paused' })[reason];
   const link = (key: string, state?: string): ReactElement => <Go href={to('messages', { queue, state, key })}><Name name={key} empty="no key" /></Go>;
   const read = useRead('keys', { queue, skip_busiest: useSkip('busiest', SHORT_PAGE_ROWS), skip_blocked: useSkip('blocked', SHORT_PAGE_ROWS) });
   const noneBlocked = useIsStandby() ? 'No key is known to be blocked. A standby does not see those that wait for a rate limit.' : 'No key is blocked.';
@@ -113,7 +98,7 @@ function Keys({ queue: details }: { queue: Queue }): ReactElement {
         <Panel title="Blocked keys" note={`${partOf(blocked.length, blocked[0]?.total ?? 0, 'key')} whose messages wait, although a pop finds none`}>
           {blocked.length === 0 ? <Empty>{noneBlocked}</Empty> : (
             <Grid rows={blocked} columns={[
-              { title: 'Key', cell: (row) => link(row.partition, { lease: 'leased', retry: 'retrying', delay: 'delayed', pause: popsArePaused ? undefined : 'paused' }[row.reason]) },
+              { title: 'Key', cell: (row) => link(row.partition, stateBehind(row.reason, row.consumer_group)) },
               groups.length > 1 && { title: 'Group', cell: (row) => <Name name={row.consumer_group} /> },
               { title: 'Because', is: ['filling'], cell: (row) => because(row.reason, details, row.consumer_group) },
               { title: 'Waiting', is: ['number'], cell: (row) => <Count n={row.messages} /> },

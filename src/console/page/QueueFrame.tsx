@@ -8,7 +8,7 @@ import { useRead } from './api';
 import { PauseDialog, PurgeDialog, PushDialog } from './dialogs';
 import { bytes, count, plural } from './format';
 import { Loaded, Name } from './parts';
-import { PausedBadge } from './Queues';
+import { PausedBadges } from './Queues';
 import { to, useParams, useTitle } from './routes';
 
 type Tab = 'Overview' | 'Messages' | 'Dead letters' | 'Finished' | 'Options';
@@ -31,7 +31,7 @@ export function QueueFrame({ tab, children }: { tab?: Tab; children: (queue: Que
       <Stack key={name}>
         <Group justify="space-between" gap="xs">
           <div>
-            <Group gap="sm"><Title order={1} size="h3"><Name name={name} /></Title><PausedBadge paused={queue.paused} /></Group>
+            <Group gap="sm"><Title order={1} size="h3"><Name name={name} /></Title><PausedBadges queue={queue} /></Group>
             <Text size="xs" c="dimmed">{bytes(queue.live_bytes)} unfinished · {plural(queue.partitions, 'partition')} · owned by <Name name={queue.owner} /></Text>
           </div>
           <Group gap="xs">

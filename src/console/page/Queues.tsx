@@ -29,8 +29,13 @@ const SORTS: Record<string, (row: Row) => number> = {
   runs: (row) => row.runs?.p95 ?? -1,
 };
 
-export function PausedBadge({ paused }: Pick<QueueSummary, 'paused'>): ReactNode {
-  return paused && <Badge color="yellow">{{ both: 'paused', pop: 'pops paused', push: 'pushes paused' }[paused]}</Badge>;
+export function PausedBadges({ queue: { paused, paused_groups } }: { queue: QueueSummary }): ReactNode {
+  return (
+    <>
+      {paused && <Badge color="yellow">{{ both: 'paused', pop: 'pops paused', push: 'pushes paused' }[paused]}</Badge>}
+      {paused_groups > 0 && <Badge color="yellow">{plural(paused_groups, 'group')} paused</Badge>}
+    </>
+  );
 }
 
 function rowsOf(queues: QueueSummary[], trends: Trend[] = [], health?: Health, runTimes?: RunTime[] | null): Row[] {
@@ -88,10 +93,10 @@ function List({ rows }: { rows: Row[] }): ReactElement {
         onChange={(event) => change({ search: event.target.value || undefined, page: undefined }, true)} />
     }>
       <Grid rows={found.slice(skip, skip + PAGE_ROWS)} keyOf={(row) => row.queue} columns={[
-        sortable('queue', 'Queue', ['main'], ({ queue, worst, paused }) => (
+        sortable('queue', 'Queue', ['main'], ({ worst, ...row }) => (
           <div className="titled">
-            <Go href={to('queue', { queue })}><Name name={queue} /></Go>
-            <PausedBadge paused={paused} />
+            <Go href={to('queue', { queue: row.queue })}><Name name={row.queue} /></Go>
+            <PausedBadges queue={row} />
             {worst && worst.finding !== 'paused' && <Badge color={SEVERITY_COLOURS[worst.severity]} className="wide">{worst.finding.replaceAll('_', ' ')}</Badge>}
           </div>
         )),

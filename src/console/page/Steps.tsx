@@ -7,9 +7,10 @@ import type { Queue, Timeline, TimelineRecord, Wait } from '../common/answers';
 import type { Payload } from '../common/requests';
 import { ActionDialog, useDialog } from './ActionDialog';
 import { useRead } from './api';
-import { faultOf, pauseNote, PayloadField } from './dialogs';
+import { faultOf, PayloadField } from './dialogs';
 import { count, duration, local, plural } from './format';
 import { Loaded, Name, Panel, Time, WhyNot } from './parts';
+import { pauseNote } from './pauses';
 import { useParams } from './routes';
 
 interface Of { queue: Queue; id: string; job: Timeline }
@@ -41,7 +42,7 @@ function SendDialog({ queue, id, job }: Of): ReactElement {
   const [payload, setPayload] = useState<Payload>({ format: 'json', text: 'true' });
   const action = { kind: 'send', queue: queue.queue, id, group: job.consumer_group, name, payload: payload.text } as const;
   const wakes = awaited.includes(name);
-  const sent = wakes ? `The event was sent.${pauseNote(queue)}` : 'The event was sent. The job gets it if it comes to wait for this name.';
+  const sent = wakes ? `The event was sent.${pauseNote(queue, [job.consumer_group])}` : 'The event was sent. The job gets it if it comes to wait for this name.';
   const hint = name === '' ? 'Choose the event first.' : !wakes && 'The job does not wait for this event now, so it will not wake.';
   return (
     <ActionDialog title="Send an event" action={name === '' || faultOf(payload) ? null : action} verb={() => 'Send'}
@@ -60,7 +61,7 @@ function SendDialog({ queue, id, job }: Of): ReactElement {
 function RestartDialog({ queue, id, job }: Of): ReactElement {
   return (
     <ActionDialog title="Start afresh" action={{ kind: 'restart', queue: queue.queue, id, group: job.consumer_group }} danger verb={() => 'Repeat all steps'}
-      unchanged={({ touched }) => touched === 0 && 'the job is no dead letter any more'} done={() => `The job starts afresh.${pauseNote(queue)}`}
+      unchanged={({ touched }) => touched === 0 && 'the job is no dead letter any more'} done={() => `The job starts afresh.${pauseNote(queue, [job.consumer_group])}`}
       effect={() => <>The job forgets its events and <b>{plural(job.steps, 'step')}</b>, whose rows stay. A redrive would go on after its last step instead.</>} />
   );
 }

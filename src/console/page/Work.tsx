@@ -22,6 +22,7 @@ const VERDICTS: Record<Verdict | 'ended', { colour: string; why?: (row: Tick) =>
   'ahead': { colour: 'orange', why: () => "The server's clock was ahead. Pause and resume the schedule to restart it." },
   'retrying': { colour: 'orange', why: ({ tick_error }) => `The last tick has failed, and is tried again: ${tick_error}` },
   'missed': { colour: 'orange', why: () => "It has not pushed its latest tick. The server's log says why, unless it was paused or had other times then." },
+  'pops paused': { colour: 'yellow', why: () => 'Its ticks wait, because its queue or one of the consumer groups is paused.' },
   'skipped': { colour: 'gray', why: () => 'It has skipped its latest tick, as it does while the one before is unfinished.' },
   'ended': { colour: 'gray', why: () => 'The last tick may have been cancelled, because messages have left its queue without an ack.' },
   'paused': { colour: 'gray' },
@@ -69,6 +70,7 @@ function TickSummary({ of, owner, what, named }: { of: Checked<Tick>; owner: str
 
 function HandlerBadge({ of: { state, held, is_failing, done } }: { of: JudgedHandler }): ReactElement {
   if (held === 'this server is a standby') return <Badge color="gray">{state}</Badge>;
+  if (held === 'its queue is paused' || held === 'its consumer group is paused') return <Badge color="yellow">{state}</Badge>;
   if (is_failing && held === null) return <Badge color={done === 0 ? 'red' : 'orange'}>failing</Badge>;
   return <Badge color={HANDLER_COLOURS[state] ?? 'gray'}>{state}</Badge>;
 }

@@ -8,6 +8,7 @@ import { ActionDialog, useDialog } from './ActionDialog';
 import { useRead } from './api';
 import { count, indented, local, plural } from './format';
 import { Go, Name } from './parts';
+import { pauseNote } from './pauses';
 import { to } from './routes';
 
 export type Change = 'run' | 'redrive' | 'reschedule' | 'reject' | 'delete';
@@ -39,9 +40,6 @@ export const whyNoLetters = ({ options }: Queue, state: State): string | false =
 
 export const isNarrowed = ({ group, key, id, text, reason }: Filter): boolean => [group, key, id, text, reason].some((each) => each !== undefined);
 
-/** Follows the report of an action that should get a job going, if it cannot. */
-export const pauseNote = ({ paused }: Queue): string => (paused === 'pop' || paused === 'both' ? ' Pops are paused, so nothing runs until you resume them.' : '');
-
 /** Whoever has changed a handler may want to wake its jobs, so that they run the new code. */
 function Exceptions({ kind, unaffected: { waiting, due }, onWake }: { kind: Change; unaffected: Unaffected; onWake: () => void }): ReactNode {
   return (waiting !== 0 || due > 0) && (
@@ -61,6 +59,12 @@ function Exceptions({ kind, unaffected: { waiting, due }, onWake }: { kind: Chan
   );
 }
 
+/** The groups whose messages an action changes, unless it may be all. A delayed message is changed for each group. */
+function groupsOf({ filter: { state, group }, picked }: Target): (string | null)[] | undefined {
+  if (state === 'delayed') return undefined;
+  return picked?.map((row) => row.group) ?? (group === undefined ? undefined : [group]);
+}
+
 function ChangeDialog({ kind, queue, target, onDone }: { kind: Change; queue: Queue; target: Target; onDone?: () => void }): ReactElement {
   const { state } = target.filter;
   const { title, verb, past, will } = wordsOf(kind, state);
@@ -72,7 +76,7 @@ function ChangeDialog({ kind, queue, target, onDone }: { kind: Change; queue: Qu
   const action = kind === 'run' ? { kind, ...timing } : kind !== 'reschedule' ? { kind, target }
     : Number.isNaN(at.getTime()) ? null : { kind, ...timing, at: at.toISOString() };
   const woken = wakes ? ' A long job runs its handler from the top, and waits again unless the handler has changed.' : '';
-  const paused = kind === 'run' || kind === 'redrive' ? pauseNote(queue) : '';
+  const paused = kind === 'run' || kind === 'redrive' ? pauseNote(queue, groupsOf(target)) : '';
 
   return (
     <ActionDialog title={title} action={action} danger={kind === 'delete'} needsMessages onDone={onDone}
@@ -244,14 +248,17 @@ const SIDES = {
   resume: { both: 'Both', pop: 'Only pops', push: 'Only pushes' },
 };
 
-export function PauseDialog({ queue: { queue, paused }, kind }: { queue: Queue; kind: 'pause' | 'resume' }): ReactElement {
+export function PauseDialog({ queue: { queue, paused, groups }, kind }: { queue: Queue; kind: 'pause' | 'resume' }): ReactElement {
   const [side, setSide] = useState<'pop' | 'push' | 'both'>(kind === 'resume' ? 'both' : paused === 'pop' ? 'push' : 'pop');
   const isSoAlready = (each: string): boolean => each !== 'both' && (paused === each || paused === 'both') === (kind === 'pause');
   const already = kind === 'pause' ? 'paused already' : 'not paused';
   const title = kind === 'pause' ? 'Pause' : 'Resume';
   const what = { pop: 'pops', push: 'pushes', both: 'pushes and pops' }[side];
+  const staying = groups.filter((group) => group.paused).map(({ consumer_group: name }, i) => <b key={name}>{i > 0 && ', '}<Name name={name} /></b>);
+  const stays = kind === 'resume' && side !== 'push' && staying.length > 0 && <>A group with a pause of its own stays paused: {staying}.</>;
   return (
-    <ActionDialog title={title} action={{ kind, queue, side, skip_unaffected: true }} verb={() => `${title} ${what}`} done={() => `The ${what} were ${kind}d.`}
+    <ActionDialog title={title} action={{ kind, queue, side, skip_unaffected: true }} verb={() => `${title} ${what}`} done={() => <>The {what} were {kind}d. {stays}</>}
+      effect={() => stays}
       unchanged={({ answer }) => answer === 'unchanged' && `the ${what} were ${already}`}>
       <Radio.Group label={<>What to {kind} in <Name name={queue} /></>} value={side} onChange={(value) => setSide(value as typeof side)}>
         {Object.entries(SIDES[kind]).map(([value, label]) => (
@@ -281,16 +288,17 @@ function KeyDialog({ queue, partition, group, kind }: OfKey & { kind: 'pause' | 
   const groups = queue.groups.length > 1 && (group === undefined ? ' in all groups' : <> in the group <b><Name name={group} /></b></>);
   const key = <>the key <b><Name name={partition} empty="of the messages without one" /></b>{groups}</>;
   const action = { kind: `${kind}-key`, queue: queue.queue, key: partition, group } as const;
+  const paused = pauseNote(queue, group === undefined ? undefined : [group]);
   return kind === 'pause' ? (
     <ActionDialog title="Pause the key" action={action} verb={() => 'Pause the key'} done={() => 'The key was paused.'}
       unchanged={({ touched }) => touched === 0 && 'the key was paused already'}
       effect={(n) => <>No job of {key} will start until you resume it. This holds back <b>{messages(n)}</b>, and those that are pushed later.</>} />
   ) : (
     <ActionDialog title="Resume the key" action={action} needsMessages verb={() => 'Resume the key'}
-      done={({ touched }) => `The key was resumed, and ${messages(touched)} made due.${pauseNote(queue)}`}
+      done={({ touched }) => `The key was resumed, and ${messages(touched)} made due.${paused}`}
       unchanged={({ touched }) => touched === 0 && 'no job of the key is paused or waits for a retry any more'}
       effect={(n) => (
-        <><b>{messages(n)}</b> of {key} will be due at once: the paused job, and each that waits for a retry, whatever its error.{pauseNote(queue)}</>
+        <><b>{messages(n)}</b> of {key} will be due at once: the paused job, and each that waits for a retry, whatever its error.{paused}</>
       )} />
   );
 }

@@ -37,16 +37,18 @@ export class Meter {
 
 export async function queues(tx: Transaction, meter: Meter): Promise<QueueSummary[]> {
   const rows = await tx.rows<Omit<QueueSummary, 'rates'> & Rates>(sql`
-    SELECT queue, depth, leased, delayed, dead, paused, coalesce(oldest, oldest_ready_age) AS oldest, pushed, acked, nacked + expired AS failed
+    SELECT queue, depth, leased, delayed, dead, paused, coalesce(paused_groups, 0) AS paused_groups, coalesce(oldest, oldest_ready_age) AS oldest,
+      pushed, acked, nacked + expired AS failed
     FROM ${tx.qlog}.qlog_stat_queues JOIN ${tx.qlog}.qlog_queues USING (queue)
-    LEFT JOIN (SELECT queue, max(oldest_unacked_age) AS oldest FROM ${tx.qlog}.qlog_stat_consumer_groups GROUP BY queue) AS g USING (queue)`);
+    LEFT JOIN (SELECT queue, max(oldest_unacked_age) AS oldest, count(*) FILTER (WHERE paused) AS paused_groups
+      FROM ${tx.qlog}.qlog_stat_consumer_groups GROUP BY queue) AS g USING (queue)`);
   meter.keepOnly(new Set(rows.map((row) => row.queue)));
   return rows.map(({ pushed, acked, failed, ...row }) => ({ ...row, rates: meter.rates(row.queue, { pushed, acked, failed }) }));
 }
 
 export async function queue(tx: Transaction, meter: Meter, name: string): Promise<Queue> {
   const { qlog } = tx;
-  const [row] = await tx.rows<Omit<Queue, 'rates' | 'groups' | 'may'> & Rates & Record<'look' | 'reads_all' | 'push' | 'pop' | 'manage', boolean>>(sql`
+  const [row] = await tx.rows<Omit<Queue, 'rates' | 'groups' | 'paused_groups' | 'may'> & Rates & Record<'look' | 'reads_all' | 'push' | 'pop' | 'manage', boolean>>(sql`
     SELECT queue, depth, ready, blocked, leased, delayed, dead, live_bytes, oldest_ready_age AS oldest, pushed, acked, nacked + expired AS failed,
       paused, partitions, owner::text, options, pg_has_role('pg_read_all_data', 'USAGE') AS reads_all, ${qlog}.has_queue_privilege(queue, 'push') AS push,
       ${qlog}.has_queue_privilege(queue, 'pop') AS pop, ${qlog}.has_queue_privilege(queue, 'manage') AS manage, ${looksIn(tx)} AS look
@@ -57,7 +59,8 @@ export async function queue(tx: Transaction, meter: Meter, name: string): Promis
     });
   }
   const groups = await tx.rows<Group>(sql`
-    SELECT consumer_group, lag, ready, blocked, leased, waiters, failures, oldest_unacked_age, last_pop, last_poll
+    SELECT consumer_group, lag, ready, blocked, leased, waiters, failures, oldest_unacked_age, last_pop, last_poll, paused, options,
+      coalesce((SELECT group_options FROM ${qlog}.qlog_queues WHERE queue = ${name}) -> consumer_group, '{}') AS own_options
     FROM ${qlog}.qlog_stat_consumer_groups WHERE queue = ${name} ORDER BY consumer_group`);
 
   const { pushed, acked, failed, look, reads_all, push, pop, manage, ...figures } = row;
@@ -66,6 +69,7 @@ export async function queue(tx: Transaction, meter: Meter, name: string): Promis
   return {
     ...figures,
     groups,
+    paused_groups: groups.filter((group) => group.paused).length,
     oldest: ages.length > 0 ? Math.max(...ages) : row.oldest,
     rates: meter.rates(name, { pushed, acked, failed }),
     may: { look, read: pop || reads_all, push: push && writable, pop: pop && writable, manage: manage && writable },
@@ -89,7 +93,7 @@ export async function health(tx: Transaction, name?: string, whole?: string): Pr
   const ofQueue = name === undefined ? sql`true` : sql`queue = ${name}`;
 
   // qlog_health waits five minutes before it misses a consumer. A worker that is alive asks every few seconds.
-  // A group whose handler is held has its own finding, and needs no other worker. One that backs off has no ready messages.
+  // A group whose handler is held has its own finding, and needs no other worker. One that backs off, is paused or is at a limit has no ready messages.
   // Within a severity, the most dead letters or the longest backlog come first.
   const findings = await tx.rows<Finding>(sql`
     WITH found AS (SELECT severity, finding, queue, consumer_group, detail, hint FROM ${qlog}.qlog_health WHERE ${ofQueue} AND finding <> 'copied_flows_held'),

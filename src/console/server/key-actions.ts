@@ -28,7 +28,7 @@ export async function refuseUnheldPause(tx: Transaction, action: KeyAction): Pro
   if (holding.length === 0) {
     throw new Trouble({
       kind: 'failed', title, detail: `No job of the key is ready, retrying or leased${action.group === undefined ? '' : ' in this group'}, so none could hold the pause.`,
-      hint: 'Try again when it has such a job, or pause the pops of the whole queue.',
+      hint: 'Try again when it has such a job, or pause the pops of a whole group or queue.',
     });
   }
   if (action.group !== undefined) return;

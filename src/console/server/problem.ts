@@ -8,7 +8,7 @@ export class Trouble extends Error {
   }
 }
 
-const OLDEST_VERSION = '2.0';
+const OLDEST_VERSION = '3.0';
 
 /** Takes the versions of the installed extensions by their names, and throws if one is too old. Versions compare as numbers. */
 export function refuseOutdated(versions: Record<string, string>): void {

@@ -448,7 +448,7 @@ run({
     await sql("SELECT queue_subscribe('jobs', 'audit')");
     const merged = (await api('messages?queue=jobs&state=dead')).answer.rows;
     assert.deepEqual(merged.map((row) => row.died_at > since), [false, true]);
-    await sql("SELECT queue_unsubscribe('jobs', 'audit')");
+    await sql("SELECT queue_unsubscribe('jobs', 'audit', force => true)");
 
     const page = await open('failures', { since, error: 'down' });
     await button(page, 'Retry all').click();

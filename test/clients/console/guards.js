@@ -196,8 +196,8 @@ run({
     await sql('CREATE DATABASE shop');
     await comesToShow(page.getByRole('alert'), /^This database does not have qlog .*CREATE EXTENSION/);
     const shop = await connect({ database: 'shop' });
-    await shop.query("CREATE EXTENSION qlog VERSION '1.11'; SELECT queue_push('old', '1')");
-    await comesToShow(page.getByRole('alert'), /^This qlog is too old for the console The database has qlog 1\.11\..*ALTER EXTENSION qlog UPDATE/);
+    await shop.query("CREATE EXTENSION qlog VERSION '2.0'; SELECT queue_push('old', '1')");
+    await comesToShow(page.getByRole('alert'), /^This qlog is too old for the console The database has qlog 2\.0\..*ALTER EXTENSION qlog UPDATE/);
     await shop.query("BEGIN; ALTER EXTENSION qlog UPDATE; CREATE EXTENSION qlog_jobs VERSION '1.3'; COMMIT");
     await comesToShow(page.getByRole('alert'), /The database has qlog_jobs 1\.3\..*ALTER EXTENSION qlog_jobs UPDATE/);
     await shop.query('ALTER EXTENSION qlog_jobs UPDATE');

@@ -124,7 +124,7 @@ run({
     await becomes(() => sql('SELECT count(*) > 1 AND count(wait_p50) > 0 FROM qlog_stat_history WHERE depth = 9'), 't');
 
     const page = await open('queue', { queue: 'orders' }, { clock: true });
-    await shows(panel(page, 'Consumer groups').locator('tbody tr'), /^default 9 \S+ \S+ 5 2 0 (now|.* ago) .* \/ audit 9 \S+ \S+ 0 0 0 never/);
+    await shows(panel(page, 'Consumer groups').locator('tbody tr'), /^default 12 retries 9 \S+ \S+ 5 2 0 (now|.* ago) .* \/ audit 12 retries 9 \S+ \S+ 0 0 0 never/);
     await shows(panel(page, 'Busiest keys').locator('tbody tr'), /^ann 12 .* \/ bob 4 /);
     await shows(panel(page, 'Blocked keys').locator('tbody tr'), /^ann default an earlier message is leased 5 in /);
     await shows(panel(page, 'Leases').locator('tbody tr'), new RegExp(`^packer ${process.env.PGUSER} · pid \\d+ default ann 2 `));
