@@ -197,7 +197,7 @@ gives(q{
 	select queue_redrive('split', 'g', 4), queue_purge_dead('split', 'g');
 	select queue_seek('split', 'g', to_end => true);
 	select sum(lag) from qlog_stat_consumer_groups where consumer_group = 'g';
-	select queue_unsubscribe('split', 'g'), queue_purge('split'), queue_cancel('split', queue_push('split', '1', 'e'))},
+	select queue_unsubscribe('split', 'g', force => true), queue_purge('split'), queue_cancel('split', queue_push('split', '1', 'e'))},
 	'3 6 4|5 0 t|4|t', 'limits and counts cover all nodes of a queue');
 my $options = "select options ? 'lease', paused from qlog_queues where queue = 'split'";
 $router->sql("select queue_set('split', 'lease', '1 h'), queue_pause('split', 'pop')");
