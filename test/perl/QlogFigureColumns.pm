@@ -32,7 +32,7 @@ our %KEYS = (
 
 our %CHECKED = (
 	qlog_messages => [qw(state attempt pushed_at visible_at payload dedup_id last_error)],
-	qlog_queues => [qw(created_at partitions paused)],
+	qlog_queues => [qw(created_at partitions paused group_options)],
 	qlog_stat_queues => [
 		qw(depth ready blocked leased delayed dead pushed deduplicated popped acked nacked expired dropped
 		  removed_unread oldest_ready_age bytes live_bytes last_push last_pop waiting wakeups)
@@ -40,7 +40,7 @@ our %CHECKED = (
 	qlog_stat_removals => [qw(by_purge by_delete by_cancel by_replacement by_ttl by_retention)],
 	qlog_stat_consumer_groups => [
 		qw(lag leased ready blocked oldest_unacked_age acked redelivered last_pop last_poll waiters watched_since
-		  failures full_partitions)
+		  failures full_partitions paused options)
 	],
 	qlog_stat_backlog => [qw(behind)],
 	qlog_stat_partitions => [qw(first_position next_position ready blocked bytes last_push)],

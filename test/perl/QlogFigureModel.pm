@@ -108,7 +108,7 @@ sub delivers
 	my ($queue, $group, $partition) = @_;
 	my @items = items_in($group, $partition);
 
-	return 0 if $queue->{paused} || $queue->{lockers}{$partition} || !in_state('ready', @items);
+	return 0 if $queue->{paused} || $group->{paused} || $queue->{lockers}{$partition} || !in_state('ready', @items);
 	return in_state('leased', @items) < $MAX_LEASES if $partition eq '';
 	return !in_state('leased', @items) && $items[0]{state} eq 'ready';
 }
@@ -412,7 +412,7 @@ sub fail
 	$item->{attempts}++;
 	$group->{$_}++ foreach qw(failures least_failures);
 	@$item{qw(state since due error slept)} = ($waits ? 'retrying' : 'ready', $time, later($time, $HOUR), $reason, 0);
-	return if $item->{attempts} <= $RETRY_LIMIT;
+	return if $item->{attempts} <= ($group->{own}{retry_limit} // $RETRY_LIMIT);
 	$self->{node}->poll_sql("select count(*) from qlog_dead_letters where (queue, consumer_group) = ('$queue->{name}', '$group->{name}')",
 		@{ $group->{letters} } + 1);
 	$reason .= ' more often than retry_limit allows' unless $reason eq 'no luck';
@@ -590,6 +590,25 @@ sub pause
 
 	$self->call('select queue_' . ($paused ? 'pause' : 'resume') . "('$queue->{name}', 'pop')");
 	$queue->{paused} = $paused;
+	return;
+}
+
+sub pause_group
+{
+	my ($self, $queue, $group, $paused) = @_;
+
+	$self->call('select queue_' . ($paused ? 'pause' : 'resume') . "('$queue->{name}', 'pop', consumer_group => '$group->{name}')");
+	$group->{paused} = $paused;
+	return;
+}
+
+# Gives a group options of its own. The model has no rate and no concurrency, so these limits must be too high to be reached.
+sub set_for_group
+{
+	my ($self, $queue, $group, %options) = @_;
+
+	$self->call("select queue_set('$queue->{name}', '$_', '$options{$_}', consumer_group => '$group->{name}')") foreach sort keys %options;
+	$group->{own} = { %{ $group->{own} // {} }, %options };
 	return;
 }
 

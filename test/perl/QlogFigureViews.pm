@@ -27,6 +27,10 @@ my $DAY = 86400;
 # The most bytes that the log adds to a payload. A dead letter also has its origin and its reason.
 my $OVERHEAD = 300;
 
+# The options of each queue of the model, as the views show them.
+my %SHOWN_OPTIONS = (lease => '3600 s', retry_limit => $QlogFigureModel::RETRY_LIMIT, retry_delay => '0 s', retention => "$DAY s",
+	max_bytes => $GIGABYTE, retention_bytes => $GIGABYTE, compression_level => 0);
+
 BEGIN
 {
 	no warnings 'once';
@@ -51,6 +55,15 @@ sub earliest
 sub age { my ($time, $now) = @_; return $time && at([ $now->[0] - $time->[1], $now->[1] - $time->[0] ]); }
 
 sub count { my @list = @_; return scalar @list; }
+
+# A value as jsonb prints it, with the shorter keys first.
+sub jsonb
+{
+	my ($value) = @_;
+
+	return $value =~ /^-?\d+$/ ? $value : qq{"$value"} unless ref $value;
+	return '{' . join(', ', map { qq{"$_": } . jsonb($value->{$_}) } sort { length $a <=> length $b || $a cmp $b } keys %$value) . '}';
+}
 
 sub groups_of { my ($queue) = @_; return sorted($queue->{groups}); }
 
@@ -119,7 +132,7 @@ sub next_pushes
 	my ($queue, $group) = @_;
 	my @next;
 
-	foreach my $partition (grep { delivers({ %$queue, paused => 0 }, $group, $_) } keys %{ $queue->{partitions} })
+	foreach my $partition (grep { delivers({ %$queue, paused => 0 }, { %$group, paused => 0 }, $_) } keys %{ $queue->{partitions} })
 	{
 		my @ready = in_state('ready', items_in($group, $partition));
 
@@ -149,7 +162,8 @@ $ROWS{qlog_queues} = sub {
 		my ($queue) = @_;
 
 		return { queue => $queue->{name}, created_at => at($queue->{created}),
-			partitions => count(keys %{ $queue->{partitions} }), paused => $queue->{paused} ? 'pop' : undef };
+			partitions => count(keys %{ $queue->{partitions} }), paused => $queue->{paused} ? 'pop' : undef,
+			group_options => jsonb({ map { $_->{name} => $_->{own} } grep { %{ $_->{own} // {} } } groups_of($queue) }) };
 	});
 };
 
@@ -204,6 +218,8 @@ $ROWS{qlog_stat_consumer_groups} = sub {
 			oldest_unacked_age => age(oldest_push($group), $reading->{now}),
 			(map { $_ => $group->{$_} // 0 } qw(acked redelivered)),
 			last_pop => at($group->{last_pop}),
+			paused => $group->{paused} ? 't' : 'f',
+			options => jsonb({ %SHOWN_OPTIONS, %{ $group->{own} // {} } }),
 			full_partitions => count(grep { count(in_state('leased', items_in($group, $_))) >= $QlogFigureModel::MAX_LEASES } @partitions));
 
 		return { %row, last_poll => $row{last_pop}, waiters => 0, watched_since => undef, failures => [ 0, $group->{failures} ] }
@@ -281,7 +297,7 @@ sub obstacle
 	my %row = (partition => $partition, messages => @items - @leased, blocked_until => undef, lease_id => undef);
 
 	return if $row{messages} == 0 || delivers($queue, $group, $partition);
-	return { %row, reason => 'pause' } if $queue->{paused};
+	return { %row, reason => 'pause' } if $queue->{paused} || $group->{paused};
 	return { %row, reason => "lock by pid $queue->{lockers}{$partition}" } if $queue->{lockers}{$partition};
 	return { %row, reason => 'limit' } if @leased >= $QlogFigureModel::MAX_LEASES;
 	if ($partition eq '')
@@ -480,6 +496,15 @@ sub metrics
 	push @rows, map { { queue => $_->{queue}, metric => "qlog_queue_$_->{resource}_ratio", value => $_->{ratio} } }
 	  $ROWS{qlog_limits}->($model, $reading);
 	push @rows, each_queue($model, sub { return { queue => $_[0]{name}, metric => 'qlog_queue_memory_bytes', value => [ 0, 1024**2 ] }; });
+
+	push @rows, each_group($model, sub {
+		my (undef, $group) = @_;
+		my %value = (retry_limit => $QlogFigureModel::RETRY_LIMIT, concurrency_limit => 0, rate_limit => 0, rate_period => '1 s',
+			%{ $group->{own} // {} }, paused => $group->{paused} ? 1 : 0);
+
+		$value{rate_period_seconds} = delete($value{rate_period}) =~ s/ s$//r;
+		return map { { metric => "qlog_group_$_", value => $value{$_} } } keys %value;
+	});
 
 	# The findings about time need minutes, which no run has.
 	push @rows, each_group($model, sub {

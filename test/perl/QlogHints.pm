@@ -133,12 +133,13 @@ sub ended
 	return ok($node->poll_sql('select count(*) = 0 ' . rows_of($finding, $arguments)), "$finding ends $how");
 }
 
-# The description of an alert, as Prometheus words it for the staged queue.
+# The description of an alert, as Prometheus words it for the staged queue and one of its groups.
 sub alert_of
 {
-	my ($name) = @_;
+	my ($name, $group) = @_;
 	my ($text) = slurp_file("$ENV{TEST_INPUTS}/doc/monitoring/alerts.yml") =~ /alert: $name\n.*?description: ([^\n]*)/s;
 
+	$text =~ s/\{\{ \$labels\.consumer_group \| reReplaceAll "'" "''" \}\}/($group \/\/ '') =~ s{'}{''}gr/ge;
 	return $text =~ s/'\{\{ \$labels\.queue \| reReplaceAll "'" "''" \}\}'/$QUEUE/gr;
 }
 

@@ -24,6 +24,8 @@
 #include "pg/shared/registry.h"
 #include "pg/view/asked.h"
 
+#include "core/state/group_definition.h"
+
 PG_FUNCTION_INFO_V1(qlog_handlers);
 
 static QlogTaskQuery list_handlers = {
@@ -47,6 +49,7 @@ enum
 typedef struct Status
 {
 	uint64		queue;			/* 0 if no committed queue has the name */
+	bool		group_is_paused;
 	bool		waits;			/* for a process */
 	int			running;
 	uint64		done;
@@ -104,12 +107,16 @@ static void
 stat_copy_status(QlogName name, QlogName group, Status *status)
 {
 	const QcQueue *queue;
+	const QcGroup *consumers = NULL;
 	const QlogRegistryHandler *handler;
 
 	memset(status, 0, sizeof(*status));
 	qlog_lock_state_shared();
 	queue = qc_queue_by_name(qlog_state, MyDatabaseId, name.text, name.len);
 	status->queue = queue == NULL ? 0 : queue->id;
+	if (queue != NULL)
+		consumers = qc_group_by_name(qlog_state, queue, group.text, group.len);
+	status->group_is_paused = consumers != NULL && qc_group_is_paused(qlog_state, consumers);
 	handler = qlog_registry_find(status->queue, group);
 	strlcpy(status->held, stat_why_handler_waits(qlog_pool_find(MyDatabaseId, InvalidOid), handler), sizeof(status->held));
 	if (handler != NULL)
@@ -142,6 +149,8 @@ stat_why_held(const Datum *row, const QlogQueue *queue, const Status *status)
 		return "this server is a standby";
 	if (queue != NULL && (queue->flags & QC_QUEUE_NO_POP) != 0)
 		return "its queue is paused";
+	if (status->group_is_paused)
+		return "its consumer group is paused";
 
 	/* A handler without workers runs only in handler_run(), and needs no background process. */
 	if (DatumGetInt32(row[COLUMN_WORKERS]) == 0)

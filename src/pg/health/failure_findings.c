@@ -103,19 +103,19 @@ failure_judge_retries(Health *health, uint64 queue)
 							 qlog_remedy_queue(health), qlog_remedy_group(group)));
 }
 
-/* A pause of both sides would fail the transactions of the producers, so the hint names the side. */
+/* A pause of the whole queue would stop the groups that work well, so the hint names the group. */
 static void
 failure_add_only_failures(Health *health)
 {
 	const char *step;
 
-	if (health->queue->flags & QC_QUEUE_NO_POP)
+	if ((health->queue->flags & QC_QUEUE_NO_POP) != 0 || health->group->is_paused)
 		step = "Pops are paused, so the messages keep their attempts.";
 	else
 		step = psprintf("To keep many failing messages from using up their attempts, a role that may manage the queue "
-						"can call queue_pause(%s, 'pop'). That stops the pops of all its groups, and pushes go on. "
+						"can call queue_pause(%s, 'pop', consumer_group => %s). That stops the pops of this group alone, and pushes go on. "
 						"If another service is down, workers should answer with Unavailable or queue_back_off instead.",
-						qlog_remedy_queue(health));
+						qlog_remedy_queue(health), qlog_remedy_group(health->group));
 	qlog_health_add(health, SEVERITY_CRITICAL, "only_failures",
 					psprintf("The last %u deliveries that ended have all failed.", health->group->failures),
 					psprintf("last_error in qlog_messages says why, to a role that may pop. On a quiet queue, a single "

@@ -83,8 +83,7 @@ findings_cause_of_size(const Health *health, const QlogLimit *limit)
 	}
 	if (lag == 0)
 		return "The queue has no backlog, so only smaller pushes fit.";
-	return psprintf("%s is furthest behind. %s",
-					group.name_len == 0 ? "The default group" : psprintf("Group \"%.*s\"", group.name_len, group.name),
+	return psprintf("%s is furthest behind. %s", qlog_remedy_group_title(&group),
 					qlog_remedy_backlog(health, limit->queue, &group, &overdue));
 }
 
@@ -118,13 +117,33 @@ findings_limit_hint(const Health *health, const QlogLimit *limit)
 	}
 }
 
+/* Name each group of a queue that has a pause of its own, and say how to end it. Each sentence begins with a space. */
+static const char *
+findings_paused_groups(const Health *health, uint64 queue)
+{
+	QlogStatGroup *groups = palloc(QC_GROUPS_MAX * sizeof(QlogStatGroup));
+	QlogStatName name;
+	uint32		n = qlog_stat_copy_groups(queue, &name, groups);
+	StringInfoData sentences;
+
+	initStringInfo(&sentences);
+	for (const QlogStatGroup *group = groups; group < groups + n; group++)
+	{
+		if (group->is_paused)
+			appendStringInfo(&sentences, " %s is paused. %s", qlog_remedy_group_title(group), qlog_remedy_resume_group(health, group));
+	}
+	pfree(groups);
+	return sentences.data;
+}
+
 /* Add the finding unread_removed. A queue without groups is an archive, whose messages only retention removes. */
 static void
 findings_add_removal(Health *health, const QlogLimit *limit)
 {
 	QcQueue		queue = findings_copy_queue(limit->queue);
-	const char *step = "Let the consumers keep up.";
+	const char *step = " Let the consumers keep up.";
 	const char *copies = "";
+	const char *paused_groups;
 
 	if (queue.ngroups == 0)
 		return;
@@ -133,18 +152,22 @@ findings_add_removal(Health *health, const QlogLimit *limit)
 	if (queue.ngroups > 1)
 		copies = " The count includes messages that were redriven to one group alone, unless all other groups had "
 			"passed over them. If that group has finished them, nothing is lost.";
+	paused_groups = findings_paused_groups(health, limit->queue);
 	if (queue.flags & QC_QUEUE_NO_POP)
-		step = psprintf("Pops are paused. %s", qlog_remedy_resume(health, "pop"));
+		step = psprintf(" Pops are paused. %s%s", qlog_remedy_resume(health, "pop"), paused_groups);
+	else if (paused_groups[0] != '\0')
+		step = paused_groups;
 	else if (queue.ngroups > 1)
 	{
 		/* The removal may have left no lag, but a forgotten group has not polled either. */
-		step = "Serve the group that has the largest lag or no recent last_poll in qlog_stat_consumer_groups. If it is "
-			"not needed, a role that may manage the queue can unsubscribe it, which removes its messages for good.";
+		step = " Serve the group that has the largest lag or no recent last_poll in qlog_stat_consumer_groups. If it is "
+			"not needed, a role that may manage the queue can unsubscribe it with force, which removes its messages for good, "
+			"and its dead letters too.";
 	}
 	qlog_health_add(health, SEVERITY_CRITICAL, "unread_removed",
 					psprintf("Retention removed unread messages %s ago.",
 							 qlog_health_duration(Max(health->now - limit->last_removal, 0))),
-					psprintf("removed_unread in qlog_stat_queues counts them.%s %s A role that may manage the queue can "
+					psprintf("removed_unread in qlog_stat_queues counts them.%s%s A role that may manage the queue can "
 							 "also raise the option retention or retention_bytes with queue_set().", copies, step));
 }
 
@@ -223,18 +246,51 @@ qlog_health_judge_groupless(Health *health, uint64 id)
 							 qlog_remedy_queue(health)));
 }
 
+/*
+ * Return the calls that leave each group of a queue at most one retry, or "" if the groups' own limits do that already.
+ * The queue's value does not reach a group that has its own.
+ */
+static const char *
+findings_lower_retry_limits(const Health *health, uint64 queue)
+{
+	QlogStatGroup *groups = palloc(QC_GROUPS_MAX * sizeof(QlogStatGroup));
+	QlogStatName name;
+	uint32		n = qlog_stat_copy_groups(queue, &name, groups);
+	bool		some_follow_queue = n == 0;
+	StringInfoData calls;
+
+	initStringInfo(&calls);
+	for (const QlogStatGroup *group = groups; group < groups + n; group++)
+	{
+		int64		retries = group->options.value[QC_OPT_RETRY_LIMIT];
+
+		if ((group->own_options & QC_OPTION_BIT(QC_OPT_RETRY_LIMIT)) == 0)
+			some_follow_queue = true;
+		else if (retries < 0 || retries > 1)
+			appendStringInfo(&calls, "%squeue_set(%s, 'retry_limit', '1', consumer_group => %s)", calls.len > 0 ? ", " : "",
+							 qlog_remedy_queue(health), qlog_remedy_group(group));
+	}
+	if (some_follow_queue)
+		appendStringInfo(&calls, "%squeue_set(%s, 'retry_limit', '1')", calls.len > 0 ? ", " : "", qlog_remedy_queue(health));
+	pfree(groups);
+	return calls.data;
+}
+
 void
 qlog_health_judge_expiry(Health *health, uint64 id)
 {
 	int64		lapsed_at = findings_copy_queue(id).lapsed_at;
 	int64		age = lapsed_at == 0 ? RECENT_US : qlog_health_age(health, qlog_told(lapsed_at));
+	const char *hint = "by_ttl in qlog_stat_removals counts the expired messages. Push with a longer ttl.";
+	const char *calls;
 
 	if (age >= RECENT_US)
 		return;
+	calls = findings_lower_retry_limits(health, id);
+	if (calls[0] != '\0')
+		hint = psprintf("%s Or, so that a failing message becomes a dead letter before it expires, a role that may manage "
+						"the queue can allow fewer retries: SELECT %s", hint, calls);
 	qlog_health_add(health, SEVERITY_WARNING, "failed_expired",
 					psprintf("A message that had failed expired %s ago, and left no dead letter.", qlog_health_duration(age)),
-					psprintf("by_ttl in qlog_stat_removals counts the expired messages. Push with a longer ttl. Or, so "
-							 "that a failing message becomes a dead letter before it expires, a role that may manage "
-							 "the queue can allow fewer retries: SELECT queue_set(%s, 'retry_limit', '1')",
-							 qlog_remedy_queue(health)));
+					hint);
 }

@@ -18,6 +18,12 @@ extern char *qlog_remedy_group(const QlogStatGroup *group);
 /* Say how to end the pause of a side: "push", "pop" or "both". */
 extern char *qlog_remedy_resume(const Health *health, const char *side);
 
+/* Say how to end a group's own pause, which a resume of its queue does not end. */
+extern char *qlog_remedy_resume_group(const Health *health, const QlogStatGroup *group);
+
+/* Name a group at the start of a sentence. */
+extern const char *qlog_remedy_group_title(const QlogStatGroup *group);
+
 /* Say how to end the session of a process. `condition` begins the sentence, and `effect` ends it. */
 extern char *qlog_remedy_terminate(const char *condition, int pid, const char *effect);
 

@@ -27,7 +27,7 @@
 	RESOURCE(RETENTION, "retention", "Let the consumers finish more messages, or raise that option.") \
 	RESOURCE(RETENTION_BYTES, "retention_bytes", "Let the consumers finish more messages, or raise that option.") \
 	RESOURCE(LEASES, "leases", "Let the consumers answer their leases, or raise qlog.max_leases_per_cursor and restart.") \
-	RESOURCE(CONSUMER_GROUPS, "consumer_groups", "Unsubscribe the groups that are not needed, which removes their messages for good.") \
+	RESOURCE(CONSUMER_GROUPS, "consumer_groups", "Unsubscribe the groups that are not needed. Those with unfinished messages or dead letters need force, which removes their messages for good.") \
 	RESOURCE(GRANTS, "grants", "Grant the privileges to a role, and the role to its members.")
 
 typedef enum QlogResource

@@ -91,6 +91,7 @@ sub rewrite
 	my ($queue) = @_;
 
 	$model->pause($queue, 0);
+	$model->pause_group($queue, $_, 0) foreach QlogFigureModel::sorted($queue->{groups});
 	$model->pass_through($queue, 2000);
 	$node->sql("alter system set qlog.seal_age = '1s'; select pg_reload_conf()");
 	$node->wait_until(sub { sum0(values %{ $figures->files_of($queue) }) < 300_000 }, 'the rewrite');
@@ -180,7 +181,8 @@ my @steps = map { ($_->[1]) x $_->[0] } (
 	[ 2, with_untouched_message(sub { $model->reschedule(@_) if $_[0] != $plain }) ],
 	[ 2, with_untouched_message(sub { $model->remove($_[0], $_[2], pick(qw(delete cancel))) }) ],
 	[ 1, sub { $model->purge($_[0]) } ],
-	[ 2, sub { $model->pause($_[0], !$_[0]{paused} && pick(0, 1)) } ]);
+	[ 2, sub { $model->pause($_[0], !$_[0]{paused} && pick(0, 1)) } ],
+	[ 2, sub { $model->pause_group(@_, !$_[1]{paused} && pick(0, 1)) } ]);
 
 # ------------------------------------------------------------------------------------------------
 # Scenes that every seed has
@@ -247,6 +249,19 @@ sub scene_of_named_groups
 	return look();
 }
 
+# One group has its own limits from now on, and is paused for a while.
+sub scene_of_own_settings
+{
+	my $mail = $named->{groups}{mail};
+
+	$model->set_for_group($named, $mail, retry_limit => 1, concurrency_limit => 50_000, rate_limit => 100_000_000, rate_period => '2 s');
+	$model->push_one($named, $_) foreach '', 'bob';
+	$model->pause_group($named, $mail, 1);
+	look_everywhere('with a paused group');
+	look_at_standby();
+	return $model->pause_group($named, $mail, 0);
+}
+
 # The oldest message sleeps, so it is not the next one.
 sub scene_of_sleeper
 {
@@ -282,6 +297,7 @@ scene_of_counters();
 scene_of_redrive();
 scene_of_named_groups();
 look_at_standby();
+scene_of_own_settings();
 scene_of_old_keys();
 scene_of_sleeper();
 
