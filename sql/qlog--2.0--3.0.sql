@@ -264,3 +264,158 @@ BEGIN
     END LOOP;
     PERFORM set_config('search_path', script_path, true);
 END $$;
+
+
+---- The metrics have the pause and the limits of each consumer group
+
+-- A replaced view would lose the options that an administrator has given it.
+DO $$
+BEGIN
+    EXECUTE (SELECT pg_catalog.format('CREATE OR REPLACE VIEW qlog_metrics %s AS %s',
+                                      'WITH (' || pg_catalog.array_to_string(reloptions, ', ') || ')', $view$
+WITH server AS MATERIALIZED (SELECT * FROM qlog_stat_server())
+SELECT 'qlog_server_' || m.name AS metric, '{}'::jsonb AS labels, m.value, 'server' AS subsystem
+FROM server AS s CROSS JOIN LATERAL (VALUES
+     ('up', (s.state = 'ready')::int::double precision), ('standby', (s.state = 'standby')::int),
+     ('stash_bytes', s.stash_bytes)) AS m (name, value)
+WHERE m.value IS NOT NULL
+UNION ALL
+SELECT 'qlog_queue_' || m.name AS metric,
+       pg_catalog.jsonb_build_object('database', current_database(), 'queue', q.queue) AS labels, m.value, 'queue'
+FROM qlog_stat_queues() AS q CROSS JOIN LATERAL (VALUES
+     ('ready', q.ready::double precision), ('leased', q.leased), ('delayed', q.delayed), ('dead', q.dead),
+     ('blocked', q.blocked), ('depth', q.depth),
+     ('pushed_total', q.pushed), ('popped_total', q.popped), ('acked_total', q.acked), ('nacked_total', q.nacked),
+     ('expired_total', q.expired), ('deduplicated_total', q.deduplicated), ('dropped_total', q.dropped),
+     ('removed_unread_total', q.removed_unread), ('waiting', q.waiting), ('wakeups_total', q.wakeups),
+     ('oldest_ready_age_seconds', extract(epoch FROM q.oldest_ready_age)), ('bytes', q.bytes), ('live_bytes', q.live_bytes),
+     ('last_push_timestamp_seconds', extract(epoch FROM q.last_push)),
+     ('last_pop_timestamp_seconds', extract(epoch FROM q.last_pop))) AS m (name, value)
+WHERE m.value IS NOT NULL AND (SELECT state IN ('ready', 'standby') FROM server)
+UNION ALL
+SELECT 'qlog_group_' || m.name,
+       pg_catalog.jsonb_build_object('database', current_database(), 'queue', g.queue, 'consumer_group', g.consumer_group), m.value, 'group'
+FROM qlog_stat_consumer_groups() AS g CROSS JOIN LATERAL qlog_stat_consumer_groups(g.queue, g.consumer_group) AS s CROSS JOIN LATERAL (VALUES
+     ('lag', g.lag::double precision), ('leased', g.leased), ('acked_total', g.acked), ('redelivered_total', g.redelivered),
+     ('ready', g.ready), ('blocked', g.blocked),
+     ('full_partitions', g.full_partitions), ('oldest_unacked_age_seconds', extract(epoch FROM g.oldest_unacked_age)),
+     ('last_pop_timestamp_seconds', extract(epoch FROM g.last_pop)), ('paused', s.paused::int),
+     -- An option that is not set has its default.
+     ('retry_limit', coalesce((s.options ->> 'retry_limit'::text)::int,
+                              CASE WHEN (s.options ->> 'numbered'::text)::boolean THEN 3 ELSE 12 END)),
+     ('concurrency_limit', coalesce((s.options ->> 'concurrency_limit'::text)::int, 0)),
+     ('rate_limit', coalesce((s.options ->> 'rate_limit'::text)::int, 0)),
+     ('rate_period_seconds', extract(epoch FROM coalesce(s.options ->> 'rate_period'::text, '1 s')::interval))) AS m (name, value)
+WHERE m.value IS NOT NULL AND (SELECT state IN ('ready', 'standby') FROM server)
+UNION ALL
+SELECT 'qlog_log_' || m.name, '{}', m.value, 'log'
+FROM qlog_stat_log() AS l CROSS JOIN LATERAL (VALUES
+     ('entries_total', l.entries::double precision), ('bytes_total', l.bytes), ('fsyncs_total', l.fsyncs),
+     ('fsync_seconds_total', l.fsync_time / 1000::float8), ('group_size_avg', l.group_size_avg), ('group_size_max', l.group_size_max),
+     ('waits_total', l.waits), ('durable_seq', l.durable_seq), ('checkpoint_seq', l.checkpoint_seq),
+     ('checkpoints_total', l.checkpoints), ('state_memory_used_bytes', l.state_memory_used),
+     ('state_memory_limit_bytes', l.state_memory_limit), ('index_memory_used_bytes', l.index_memory_used),
+     ('index_memory_limit_bytes', l.index_memory_limit), ('disk_free_bytes', l.disk_free),
+     ('disk_reserve_bytes', l.disk_reserve), ('pushes_refused', l.pushes_refused::int),
+     ('unlogged_decisions', l.unlogged_decisions), ('damaged_places', (SELECT count(*) FROM qlog_damage()))) AS m (name, value)
+WHERE m.value IS NOT NULL AND (SELECT state IN ('ready', 'standby') FROM server)
+UNION ALL
+SELECT CASE h.kind WHEN 'sync' THEN 'qlog_log_sync_seconds_' ELSE 'qlog_queue_wait_seconds_' END || m.name,
+       jsonb_strip_nulls(pg_catalog.jsonb_build_object('database', CASE h.kind WHEN 'wait' THEN current_database() END,
+                                            'queue', h.queue, 'le', m.le)), m.value, 'latency'
+FROM qlog_stat_latency() AS h CROSS JOIN LATERAL (VALUES
+     ('bucket', replace(h.le_seconds::text, 'Infinity', '+Inf'), h.count::double precision), ('sum', NULL, h.sum_seconds),
+     ('count', NULL, CASE h.le_seconds WHEN 'Infinity' THEN h.count END)) AS m (name, le, value)
+WHERE m.value IS NOT NULL AND (SELECT state = 'ready' FROM server)
+UNION ALL
+SELECT 'qlog_trace_' || m.name, '{}', m.value, 'trace'
+FROM qlog_stat_traces() AS t CROSS JOIN LATERAL (VALUES
+     ('events_total', t.events::double precision), ('dropped_total', t.dropped), ('bytes', t.bytes)) AS m (name, value)
+WHERE m.value IS NOT NULL AND (SELECT state = 'ready' FROM server)
+UNION ALL
+SELECT 'qlog_follower_' || m.name, '{}', m.value, 'follower'
+FROM qlog_stat_follower() AS f CROSS JOIN LATERAL (VALUES
+     ('paused', (f.state = 'paused')::int::double precision), ('received_seq', f.received_seq), ('folded_seq', f.folded_seq),
+     ('decided_seq', f.decided_seq), ('lag_entries', f.lag_entries), ('lag_bytes', f.lag_bytes),
+     ('lag_seconds', extract(epoch FROM f.lag))) AS m (name, value)
+WHERE m.value IS NOT NULL
+UNION ALL
+-- Standbys without slots may share a name, but two series must not.
+SELECT 'qlog_replication_' || m.name, pg_catalog.jsonb_build_object('standby', coalesce(r.slot_name::text, r.application_name)),
+       max(m.value), 'replication'
+FROM qlog_stat_replication AS r CROSS JOIN LATERAL (VALUES
+     ('away', (r.state = 'away')::int::double precision), ('flush_lag_bytes', r.flush_lag_bytes),
+     ('replay_lag_bytes', r.replay_lag_bytes), ('held_bytes', r.held_bytes),
+     ('slot_lost', (r.wal_status = 'lost')::int)) AS m (name, value)
+WHERE m.value IS NOT NULL AND r.application_name IS DISTINCT FROM 'pg_basebackup'
+GROUP BY 1, 2
+UNION ALL
+SELECT 'qlog_worker_' || m.name, pg_catalog.jsonb_build_object('role', w.role), m.value, 'worker'
+FROM qlog_stat_workers() AS w CROSS JOIN LATERAL (VALUES
+     ('up', (w.pid IS NOT NULL)::int::double precision), ('failing', (w.last_error IS NOT NULL)::int),
+     ('restarts_total', w.restarts), ('passes_total', w.passes), ('last_pass_seconds', w.last_pass_time / 1000::float8),
+     ('last_pass_timestamp_seconds', extract(epoch FROM w.last_pass_at))) AS m (name, value)
+WHERE m.value IS NOT NULL
+UNION ALL
+SELECT 'qlog_limit_' || l.resource || '_ratio', '{}', l.ratio, 'limit'
+FROM qlog_limits() AS l
+WHERE l.queue IS NULL AND (SELECT state IN ('ready', 'standby') FROM server)
+UNION ALL
+SELECT 'qlog_queue_' || l.resource || m.unit,
+       pg_catalog.jsonb_build_object('database', current_database(), 'queue', l.queue), m.value, 'queue'
+FROM qlog_limits() AS l CROSS JOIN LATERAL (VALUES
+     ('_ratio', l.ratio), ('_bytes', CASE l.resource WHEN 'memory' THEN l.used END)) AS m (unit, value)
+WHERE l.queue IS NOT NULL AND m.value IS NOT NULL AND (SELECT state IN ('ready', 'standby') FROM server)
+UNION ALL
+-- The findings of qlog_health about consumers, which are 0 for a group without them.
+SELECT 'qlog_group_' || finding,
+       pg_catalog.jsonb_build_object('database', current_database(), 'queue', queue, 'consumer_group', consumer_group),
+       max(found)::double precision, 'group'
+FROM (SELECT queue, consumer_group, finding, 0 AS found
+      FROM qlog_stat_consumer_groups(), (VALUES ('no_consumer'), ('only_failures'), ('lease_held_long')) AS f (finding)
+      UNION ALL
+      SELECT queue, consumer_group, finding, 1 FROM qlog_health() WHERE finding IN ('no_consumer', 'only_failures', 'lease_held_long')) AS h
+WHERE (SELECT state IN ('ready', 'standby') FROM server)
+GROUP BY finding, queue, consumer_group
+UNION ALL
+SELECT 'qlog_queue_removed_by_' || m.cause || '_total',
+       pg_catalog.jsonb_build_object('database', current_database(), 'queue', r.queue), m.value, 'queue'
+FROM qlog_stat_removals() AS r CROSS JOIN LATERAL (VALUES
+     ('purge', r.by_purge::double precision), ('delete', r.by_delete), ('cancel', r.by_cancel),
+     ('replacement', r.by_replacement), ('ttl', r.by_ttl), ('retention', r.by_retention)) AS m (cause, value)
+WHERE (SELECT state IN ('ready', 'standby') FROM server)
+UNION ALL
+SELECT 'qlog_group_behind_seconds',
+       pg_catalog.jsonb_build_object('database', current_database(), 'queue', b.queue, 'consumer_group', b.consumer_group),
+       extract(epoch FROM b.behind)::double precision, 'group'
+FROM qlog_stat_backlog() AS b
+WHERE (SELECT state IN ('ready', 'standby') FROM server)
+UNION ALL
+SELECT 'qlog_handler_' || m.name,
+       pg_catalog.jsonb_build_object('database', current_database(), 'queue', h.queue, 'consumer_group', h.consumer_group),
+       m.value, 'handler'
+FROM qlog_handlers AS h CROSS JOIN LATERAL (VALUES
+     ('running', h.running::double precision),
+     ('held', coalesce(h.held NOT IN ('its queue is paused', 'its consumer group is paused', 'this server is a standby'), false)::int),
+     ('done_total', h.done), ('failed_total', h.failed)) AS m (name, value)
+WHERE m.value IS NOT NULL AND (SELECT state IN ('ready', 'standby') FROM server)
+UNION ALL
+SELECT 'qlog_schedule_' || m.name,
+       pg_catalog.jsonb_build_object('database', current_database(), 'queue', s.queue), m.value, 'schedule'
+FROM (SELECT queue, count(*) FILTER (WHERE state = 'active') AS active, count(*) FILTER (WHERE state = 'paused') AS paused,
+             count(*) FILTER (WHERE state = 'held') AS held, sum(missed) AS missed, min(next_at) FILTER (WHERE state = 'active') AS next_at
+      FROM qlog_schedules GROUP BY queue) AS s CROSS JOIN LATERAL (VALUES
+     ('active', s.active::double precision), ('paused', s.paused), ('held', s.held), ('missed', s.missed),
+     ('late_seconds', extract(epoch FROM now() - least(s.next_at, now())))) AS m (name, value)
+WHERE (SELECT state IN ('ready', 'standby') FROM server)
+UNION ALL
+-- The findings of qlog_health about last ticks, which are 0 for other queues with schedules.
+SELECT 'qlog_' || finding,
+       pg_catalog.jsonb_build_object('database', current_database(), 'queue', queue), max(found)::double precision, 'schedule'
+FROM (SELECT DISTINCT queue, finding, 0 AS found FROM qlog_schedules, (VALUES ('schedule_dead'), ('schedule_unconsumed')) AS f (finding)
+      UNION ALL
+      SELECT queue, finding, 1 FROM qlog_health() WHERE finding IN ('schedule_dead', 'schedule_unconsumed')) AS h
+WHERE (SELECT state IN ('ready', 'standby') FROM server)
+GROUP BY finding, queue
+$view$::text) FROM pg_catalog.pg_class WHERE oid = 'qlog_metrics'::regclass::oid);
+END $$;

@@ -2188,11 +2188,17 @@ WHERE m.value IS NOT NULL AND (SELECT state IN ('ready', 'standby') FROM server)
 UNION ALL
 SELECT 'qlog_group_' || m.name,
        pg_catalog.jsonb_build_object('database', current_database(), 'queue', g.queue, 'consumer_group', g.consumer_group), m.value, 'group'
-FROM qlog_stat_consumer_groups() AS g CROSS JOIN LATERAL (VALUES
+FROM qlog_stat_consumer_groups() AS g CROSS JOIN LATERAL qlog_stat_consumer_groups(g.queue, g.consumer_group) AS s CROSS JOIN LATERAL (VALUES
      ('lag', g.lag::double precision), ('leased', g.leased), ('acked_total', g.acked), ('redelivered_total', g.redelivered),
      ('ready', g.ready), ('blocked', g.blocked),
      ('full_partitions', g.full_partitions), ('oldest_unacked_age_seconds', extract(epoch FROM g.oldest_unacked_age)),
-     ('last_pop_timestamp_seconds', extract(epoch FROM g.last_pop))) AS m (name, value)
+     ('last_pop_timestamp_seconds', extract(epoch FROM g.last_pop)), ('paused', s.paused::int),
+     -- An option that is not set has its default.
+     ('retry_limit', coalesce((s.options ->> 'retry_limit'::text)::int,
+                              CASE WHEN (s.options ->> 'numbered'::text)::boolean THEN 3 ELSE 12 END)),
+     ('concurrency_limit', coalesce((s.options ->> 'concurrency_limit'::text)::int, 0)),
+     ('rate_limit', coalesce((s.options ->> 'rate_limit'::text)::int, 0)),
+     ('rate_period_seconds', extract(epoch FROM coalesce(s.options ->> 'rate_period'::text, '1 s')::interval))) AS m (name, value)
 WHERE m.value IS NOT NULL AND (SELECT state IN ('ready', 'standby') FROM server)
 UNION ALL
 SELECT 'qlog_log_' || m.name, '{}', m.value, 'log'
@@ -2283,7 +2289,7 @@ SELECT 'qlog_handler_' || m.name,
        m.value, 'handler'
 FROM qlog_handlers AS h CROSS JOIN LATERAL (VALUES
      ('running', h.running::double precision),
-     ('held', coalesce(h.held NOT IN ('its queue is paused', 'this server is a standby'), false)::int),
+     ('held', coalesce(h.held NOT IN ('its queue is paused', 'its consumer group is paused', 'this server is a standby'), false)::int),
      ('done_total', h.done), ('failed_total', h.failed)) AS m (name, value)
 WHERE m.value IS NOT NULL AND (SELECT state IN ('ready', 'standby') FROM server)
 UNION ALL

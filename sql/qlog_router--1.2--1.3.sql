@@ -204,6 +204,11 @@ COMMENT ON FUNCTION queue_set(text, text, text, text) IS
 'Calls the function of qlog with this name on the right nodes.
 It commits there at once.';
 
+CREATE FUNCTION queue_set(queue_name qlog_queue, option text, value qlog_value, consumer_group text) RETURNS void
+RETURN queue_set(queue => queue_name::text, option => option, value => value::text, consumer_group => consumer_group);
+COMMENT ON FUNCTION queue_set(qlog_queue, text, qlog_value, text) IS
+'Overload: converts its arguments and calls queue_set, which needs the privilege EXECUTE too.';
+
 CREATE FUNCTION qlog_router.reset_for_group(int[], text, text, text) RETURNS SETOF void LANGUAGE plproxy ROWS 10
 AS $$ CLUSTER 'qlog'; RUN ON pg_catalog.unnest($1); SELECT * FROM queue_reset($2, $3, consumer_group => $4); $$;
 CREATE FUNCTION queue_reset(queue text, option text, consumer_group text)

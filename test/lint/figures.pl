@@ -12,7 +12,15 @@ use QlogFigureColumns;
 my ($version) = text_of('qlog.control') =~ /^default_version\s*=\s*'([^']+)'/m;
 my $script = text_of("sql/qlog--$version.sql");
 
-# The columns of a foreign table, or of a view that shows all results of a function.
+# The OUT arguments of all functions of this name.
+sub results_of
+{
+	my ($function) = @_;
+
+	return map { /\bOUT "?(\w+)/g } $script =~ /^CREATE FUNCTION $function\((.*?)\)\s*(?:RETURNS|AS) /msg;
+}
+
+# The columns of a foreign table, or of a view that shows all results of a function, and perhaps those of an overload.
 sub columns_of
 {
 	my ($view) = @_;
@@ -21,11 +29,15 @@ sub columns_of
 	{
 		return map { /(\w+)/ } split /,/, $1;
 	}
+	if ($script =~ /^CREATE VIEW $view AS\s+SELECT \w+\.\*, (.*) FROM $view\(\) AS \w+;/m)
+	{
+		my $added = $1;
+
+		return results_of($view), $added =~ / AS (\w+)$/ ? $1 : ();
+	}
 	my ($source, $is_function) = $script =~ /^CREATE VIEW $view AS SELECT \* FROM (\w+)(\(\))?;/m or return;
 
-	return columns_of($source) unless $is_function;
-	my ($arguments) = $script =~ /^CREATE FUNCTION $source\((.*?)\)\s*RETURNS/ms;
-	return $arguments =~ /\bOUT "?(\w+)/g;
+	return $is_function ? results_of($source) : columns_of($source);
 }
 
 my @views = $script =~ /^CREATE (?:VIEW|FOREIGN TABLE) (\w+)/mg;

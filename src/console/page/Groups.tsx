@@ -28,8 +28,8 @@ function Limits({ group: { options, own_options } }: { group: Group }): ReactEle
   const isOwn = (...names: string[]): boolean => names.some((name) => name in own_options);
   const limits = [
     { exists: true, own: isOwn('retry_limit'), text: retries < 0 ? 'endless retries' : `${count(retries)} ${retries === 1 ? 'retry' : 'retries'}` },
-    { exists: rate > 0, own: isOwn('rate_limit', 'rate_period'), text: rate > 0 ? `${count(rate)} in ${valueIn(options, 'rate_period')}` : 'any rate' },
-    { exists: places > 0, own: isOwn('concurrency_limit'), text: `${places > 0 ? count(places) : 'any number'} at once` },
+    { exists: rate > 0, own: isOwn('rate_limit', 'rate_period'), text: rate > 0 ? `${count(rate)} ${rate === 1 ? 'delivery' : 'deliveries'} in ${valueIn(options, 'rate_period')}` : 'any rate' },
+    { exists: places > 0, own: isOwn('concurrency_limit'), text: `${places > 0 ? plural(places, 'job') : 'any number of jobs'} at once` },
   ];
   return (
     <>

@@ -45,7 +45,7 @@ run({
     await button(rowOf(page, 'default'), 'Pause group').click();
     await confirm(page, 'Pause the group', /The group was paused/);
     await button(rowOf(page, 'billing'), 'Resume group').click();
-    await confirm(page, 'Resume the group', /The group was resumed\.\s+SELECT/);
+    await confirm(page, 'Resume the group', /The group was resumed\.\s+BEGIN/);
     assert.deepEqual([await pausedGroups(), await pop('billing'), await pop('')], ["''", '3', '0']);
   },
 
@@ -74,7 +74,7 @@ run({
     const page = await open('queue', { queue });
     const dialog = page.getByRole('dialog');
     const field = (name) => dialog.getByLabel(name, { exact: true });
-    await shows(namesAndLimits(page).nth(1), 'billing 12 retries 100 in 1 min 8 at once');
+    await shows(namesAndLimits(page).nth(1), 'billing 12 retries 100 deliveries in 1 min 8 jobs at once');
 
     await button(rowOf(page, 'billing'), 'Limits').click();
     await field('retry_limit').fill('many');
@@ -87,7 +87,8 @@ run({
     await confirm(page, 'Change 2 limits', /The limits of the group were changed/);
     assert.equal(await stored(), `${ofQueue}|{"billing": {"retry_limit": 3, "concurrency_limit": 0}}|`);
     await shows(namesAndLimits(page),
-      'default 12 retries 100 in 1 min 8 at once / billing 3 retries (own) 100 in 1 min any number at once (own) / search paused 12 retries 100 in 1 min 8 at once');
+      'default 12 retries 100 deliveries in 1 min 8 jobs at once / billing 3 retries (own) 100 deliveries in 1 min any number of jobs at once (own)'
+      + ' / search paused 12 retries 100 deliveries in 1 min 8 jobs at once');
     await picture(page, 'groups');
 
     await go(page, 'options', { queue });
@@ -127,7 +128,7 @@ run({
       assert.equal((await act(action, 0)).state, 'failed', JSON.stringify(action));
     }
     const reader = await startConsole(['--read-only']);
-    assert.equal((await reader.act({ kind: 'pause-group', queue, group: 'billing' }, 0)).state, 'failed');
+    assert.equal((await reader.act({ kind: 'pause-group', queue, group: 'billing' }, 0)).title, 'The console is read-only');
     assert.deepEqual([await stored(), await pausedGroups()], ['{"retry_limit": 12}|{}|', '']);
     const readOnly = await open('queue', { queue }, { at: reader });
     await shows(namesAndLimits(readOnly).nth(1), 'billing 12 retries');
@@ -166,7 +167,7 @@ run({
 
     await go(page, 'messages', { queue, state: 'dead', group: 'search' });
     await button(page, 'Redrive').click();
-    await confirm(page, 'Redrive 1 message', /1 message was redriven\.\s+WITH/);
+    await confirm(page, 'Redrive 1 message', /1 message was redriven\.\s+BEGIN/);
     await go(page, 'messages', { queue, state: 'dead', group: 'billing' });
     await shows(page.locator('main tbody tr').last(), /down/);
     await button(page, 'Redrive').click();
@@ -187,9 +188,15 @@ run({
     await shows(rows(page, 'Handlers').first(), /^held orders billing .* Held: its consumer group is paused/);
     await shows(rows(page, 'Schedules'), /^pops paused orders nightly/);
 
-    await sql("SELECT handler_drop('orders', 'billing')");
-    assert.equal(await verdict(), 'pops paused');
     await sql("SELECT queue_resume('orders', 'pop', consumer_group => 'billing')");
+    await becomes(verdict, 'healthy');
+
+    // Nobody has ever asked for this group's messages.
+    await sql("SELECT queue_subscribe('orders', 'search')");
+    await pause('search');
+    await sql("SELECT schedule_run('orders', 'nightly')");
+    assert.equal(await verdict(), 'pops paused');
+    await sql("SELECT queue_resume('orders', 'pop', consumer_group => 'search')");
     assert.equal(await verdict(), 'no consumer');
   },
 });

@@ -3,6 +3,7 @@
 use strict;
 use warnings;
 
+use PostgreSQL::Test::Utils;
 use QlogNode;
 use QlogWire;
 use Test::More;
@@ -17,6 +18,8 @@ sub on_node { my ($node, $sql) = @_; return $server->safe_psql("n$node", $sql) }
 sub on_nodes { my ($sql) = @_; return join '/', map { on_node($_, $sql) } 0, 1 }
 
 sub groups { return on_nodes(q{select string_agg(consumer_group, ' ' order by consumer_group) from qlog_stat_consumer_groups where consumer_group <> ''}) }
+
+sub error_of { my ($sql) = @_; return ($server->psql('postgres', "\\set VERBOSITY verbose\n$sql"))[2] }
 
 my $address = $server->connstr;
 
@@ -50,12 +53,10 @@ subtest 'while node 1 has the extension 2.0' => sub {
 		undef, 'the calls for the whole queue work');
 	foreach my $call (@new_calls)
 	{
-		my $result = $router->query("select $call");
-
-		is("$result->{error} $result->{detail}", '0A000 The nodes {1} have an older extension. Nothing was done.', "$call is refused");
+		like(error_of("select $call"), qr/0A000: .*The nodes \{1\} have an older extension/s, "$call is refused");
 		is($server->sql($settings), "0|f|12\n1|f|", 'and changes no node');
 	}
-	on_node(1, $router->query("select $new_calls[0]")->{hint} =~ /Run (ALTER .* UPDATE)/);
+	on_node(1, error_of("select $new_calls[0]") =~ /Run (ALTER .* UPDATE)/);
 };
 
 subtest 'settings' => sub {
@@ -89,7 +90,7 @@ subtest 'a longer form needs EXECUTE on the released one' => sub {
 	$server->sql(q{create role limited;
 		revoke execute on function queue_set(text, text, text), queue_reset(text, text), queue_pause(text, text), queue_resume(text, text),
 			queue_unsubscribe(text, text) from public});
-	like($router->query("set role limited; select $_")->{message}, qr/^permission denied for function/, $_) foreach @new_calls;
+	like(error_of("set role limited; select $_"), qr/42501: permission denied for function/, $_) foreach @new_calls;
 };
 
 subtest 'a drop' => sub {
@@ -124,7 +125,7 @@ subtest 'work that arrives during a drop' => sub {
 	my $result = $router->result;
 
 	is("$result->{error} $result->{message}", '55000 consumer group "old" of queue "split" was dropped only on some nodes', 'the error says what is left');
-	$server->sql('select ' . ($result->{hint} =~ /(queue_subscribe\(.*?\))/)[0]);
+	$server->sql('select ' . (slurp_file($server->logfile) =~ /HINT: +To keep the group, call (queue_subscribe\(.*?\))/)[0]);
 	is(groups(), 'billing old/billing old', 'its hint brings the group back');
 	is($server->sql(q{select payload from queue_pop('split', 9, 'old')}), '"late"', 'which has lost nothing');
 };
