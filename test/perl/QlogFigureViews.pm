@@ -28,7 +28,7 @@ my $DAY = 86400;
 my $OVERHEAD = 300;
 
 # The options of each queue of the model, as the views show them.
-my %SHOWN_OPTIONS = (lease => '3600 s', retry_limit => $QlogFigureModel::RETRY_LIMIT, retry_delay => '0 s', retention => "$DAY s",
+my %SHOWN_OPTIONS = (lease => '3600 s', retry_limit => $QlogFigureModel::RETRY_LIMIT, retry_delay => '0 s', retention => '1 day',
 	max_bytes => $GIGABYTE, retention_bytes => $GIGABYTE, compression_level => 0);
 
 BEGIN
