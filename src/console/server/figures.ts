@@ -97,7 +97,8 @@ export async function health(tx: Transaction, name?: string, whole?: string): Pr
   // Within a severity, the most dead letters or the longest backlog come first.
   const findings = await tx.rows<Finding>(sql`
     WITH found AS (SELECT severity, finding, queue, consumer_group, detail, hint FROM ${qlog}.qlog_health WHERE ${ofQueue} AND finding <> 'copied_flows_held'),
-    groups AS (SELECT * FROM ${qlog}.qlog_stat_consumer_groups WHERE ${ofQueue} AND NOT EXISTS (SELECT FROM found WHERE finding = 'server_down'))
+    groups AS (SELECT queue, consumer_group, lag, ready, leased, waiters, watched_since, last_poll FROM ${qlog}.qlog_stat_consumer_groups
+      WHERE ${ofQueue} AND NOT EXISTS (SELECT FROM found WHERE finding = 'server_down'))
     SELECT f.* FROM (TABLE found UNION ALL
       SELECT 'warning', 'no_worker', queue, consumer_group, format('No worker asks for its messages, of which %s ready.', ready || CASE ready WHEN 1 THEN ' is' ELSE ' are' END),
         'Start a worker, or check the names of its queue and group.'

@@ -138,7 +138,7 @@ is(logged("set role ann; select queue_seek('lines', 'g', to_end => true)"),
 	qq{role "ann" moved consumer group "g" of $where to the end: 4 unfinished messages before, 0 now}, 'the line of a seek');
 is(logged("set role ann; select queue_purge_dead('lines', 'g')"), qq{role "ann" purged consumer group "g" of $where: 2 dead letters}, 'of a purge of dead letters');
 fill('lines', 1);
-is(logged("set role ann; select queue_unsubscribe('lines', 'g')"),
+is(logged("set role ann; select queue_unsubscribe('lines', 'g', force => true)"),
 	qq{role "ann" dropped consumer group "g" of $where: 1 unfinished messages, 0 dead letters}, 'of the drop of a group');
 is(logged("begin; set local role ann; select queue_drop('lines'); reset role; commit"),
 	qq{role "ann" dropped $where: 6 unfinished messages, 2 dead letters}, 'and of a queue, with the role of the call');
