@@ -38,10 +38,11 @@ is($db->value(q{select string_agg(consumer_group || ' ' || payload, ', ' order b
 foreach my $language (sort keys %programs)
 {
 	my ($block) = page_blocks($page, $language);
-	local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE PYTHONPATH)} = ($node->host, $node->port, 'app', $language, "$inputs/doc/clients/python");
 
 	page_database($node, $language);
 	block_sql_ok($node, $language, (page_blocks($page, 'sql'))[0], 'app');
+
+	local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE PYTHONPATH)} = ($node->host, $node->port, 'app', $language, "$inputs/doc/clients/python");
 	IPC::Run::run([ 'timeout', $PostgreSQL::Test::Utils::timeout_default, @{ $programs{$language} } ],
 		'<', \$block->{code}, '>', \my $output, '2>', \my $errors, init => sub { chdir $dir });
 	is_deeply([ $?, $output ], [ 0, $block->{output} ], "$block->{place} prints what it says") or diag $errors;
