@@ -10,7 +10,7 @@ use Lint;
 use List::Util qw(sum);
 
 # Raise or add a ceiling only by lowering another. This sum may fall, but never rise.
-my $ALL_CEILINGS = 115967;
+my $ALL_CEILINGS = 115964;
 
 my %ceilings = (
 	'README.md' => 997,
@@ -42,7 +42,7 @@ my %ceilings = (
 	'doc/howto/ruby.md' => 1888,
 	'doc/howto/scheduling.md' => 1216,
 	'doc/howto/services.md' => 2123,
-	'doc/howto/several-services.md' => 875,
+	'doc/howto/several-services.md' => 872,
 	'doc/howto/sql-worker.md' => 1772,
 	'doc/howto/switch.md' => 838,
 	'doc/howto/table.md' => 1052,
