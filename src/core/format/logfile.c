@@ -153,8 +153,15 @@ qc_name_check(const char *name, size_t len)
 		return QC_NAME_LONG;
 	for (size_t i = 0; i < len;)
 	{
-		size_t		step = qc_utf8_char(s + i, len - i, &code);
+		size_t		step;
 
+		/* Each call of an SQL function checks its names, and most are printable ASCII. */
+		if (s[i] >= 0x20 && s[i] < 0x7F)
+		{
+			i++;
+			continue;
+		}
+		step = qc_utf8_char(s + i, len - i, &code);
 		if (step == 0)
 			return QC_NAME_ENCODING;
 		if (code < 0x20 || (code >= 0x7F && code < 0xA0))
