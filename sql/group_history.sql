@@ -67,4 +67,19 @@ SELECT 'first', queue_seek('events', 'search', '', to_position => 0);
 SELECT 'after', queue_seek('events', 'search', to_time => :'after');
 SELECT 'kept', queue_seek('events', 'search', '', to_position => first_position) FROM qlog_stat_partitions WHERE queue = 'events';
 SELECT 'end', queue_seek('events', 'search', to_end => true);
+\set VERBOSITY default
+
+-- A key that is paused for one group keeps a replaced message only for that group, also after a change for the other.
+SELECT queue_seek('events', 'billing', to_end => true);
+SELECT count(queue_push('events', to_json(n), 'key', dedup_id => 'id ' || n)) FROM generate_series(20, 21) AS n;
+SELECT queue_pause('events', partition => 'key', consumer_group => 'billing');
+SELECT count(queue_push('events', '22', 'key', dedup_id => 'id 20', on_duplicate => 'replace'));
+SELECT consumer_group, payload, state FROM qlog_messages WHERE queue = 'events' AND partition = 'key' ORDER BY 1, "position";
+SELECT count(queue_push('events', '30', 'other', dedup_id => 'id 30'));
+SELECT queue_pause('events', partition => 'other', consumer_group => 'billing');
+BEGIN;
+UPDATE qlog_messages SET visible_at = now() + interval '1 h' WHERE queue = 'events' AND partition = 'other' AND consumer_group = 'search';
+SELECT count(queue_push('events', '31', 'other', dedup_id => 'id 30', on_duplicate => 'replace'));
+COMMIT;
+SELECT consumer_group, payload, state FROM qlog_messages WHERE queue = 'events' AND partition = 'other' ORDER BY 1, "position";
 SELECT queue_drop('events');

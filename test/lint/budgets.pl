@@ -10,7 +10,7 @@ use Lint;
 use List::Util qw(sum);
 
 # Raise or add a ceiling only by lowering another. This sum may fall, but never rise.
-my $ALL_CEILINGS = 115964;
+my $ALL_CEILINGS = 115962;
 
 my %ceilings = (
 	'README.md' => 997,
@@ -42,7 +42,7 @@ my %ceilings = (
 	'doc/howto/ruby.md' => 1888,
 	'doc/howto/scheduling.md' => 1216,
 	'doc/howto/services.md' => 2123,
-	'doc/howto/several-services.md' => 872,
+	'doc/howto/several-services.md' => 942,
 	'doc/howto/sql-worker.md' => 1772,
 	'doc/howto/switch.md' => 838,
 	'doc/howto/table.md' => 1052,
@@ -83,11 +83,11 @@ my %ceilings = (
 	'doc/reference/node.md' => 921,
 	'doc/reference/options.md' => 1570,
 	'doc/reference/outcomes.md' => 1176,
-	'doc/reference/packages.md' => 3262,
+	'doc/reference/packages.md' => 3263,
 	'doc/reference/push.md' => 1932,
 	'doc/reference/python.md' => 1076,
-	'doc/reference/queue-views.md' => 3578,
-	'doc/reference/queues.md' => 2842,
+	'doc/reference/queue-views.md' => 3501,
+	'doc/reference/queues.md' => 2846,
 	'doc/reference/server.md' => 5325,
 	'doc/reference/settings.md' => 1238,
 	'doc/reference/steps.md' => 4267,

@@ -244,7 +244,7 @@ qlog_dead_partition_name(const QlogDeadLetter *letter, const QcMessage *message)
 }
 
 uint64
-qlog_dead_side_of_group(const QlogQueue *queue, QlogName group_name)
+qlog_dead_side_of_group(const QlogQueue *queue, QlogName queue_name, QlogName group_name)
 {
 	uint64		id;
 	uint64		side = 0;
@@ -253,9 +253,7 @@ qlog_dead_side_of_group(const QlogQueue *queue, QlogName group_name)
 	QcGroup    *group;
 
 	if (found == QLOG_GROUP_MISSING)
-		ereport(ERROR,
-				(errcode(ERRCODE_UNDEFINED_OBJECT),
-				 errmsg("consumer group \"%.*s\" does not exist", QLOG_NAME(group_name))));
+		qlog_group_missing(queue_name, group_name);
 	qlog_lock_state_shared();
 	object = qc_queue_by_id(qlog_state, queue->id);
 	group = object == NULL ? NULL : qc_group_by_name(qlog_state, object, group_name.text, group_name.len);

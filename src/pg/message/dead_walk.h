@@ -88,6 +88,6 @@ extern QlogName qlog_dead_partition_name(const QlogDeadLetter *letter, const QcM
  * Return the id of a group's side queue, or 0. Raises an error if the group does not exist. Takes
  * the state lock in shared mode.
  */
-extern uint64 qlog_dead_side_of_group(const QlogQueue *queue, QlogName group_name);
+extern uint64 qlog_dead_side_of_group(const QlogQueue *queue, QlogName queue_name, QlogName group_name);
 
 #endif							/* QLOG_MESSAGE_DEAD_WALK_H */

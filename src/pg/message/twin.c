@@ -280,6 +280,21 @@ qlog_twin_check_replacer(const QlogDedup *dedup, const uint8 *id)
 		pfree(unconstify(uint8 *, op.frames));
 }
 
+bool
+qlog_twin_stays_paused(uint64 queue, const QcDedupCell *twin, QlogCopy *copy)
+{
+	if (!twin_look(queue, twin, copy))
+		return false;
+	for (const QlogHolder *holder = copy->holders; holder < copy->holders + copy->n; holder++)
+	{
+		int64		due;
+
+		if (holder->state == QLOG_STATE_PAUSED && qlog_copy_fate(queue, copy->id, &copy->loc, holder, qlog_stage_finishes(), &due) == QLOG_UNTOUCHED)
+			return true;
+	}
+	return false;
+}
+
 void
 qlog_twin_delete_changed(void)
 {
@@ -288,6 +303,7 @@ qlog_twin_delete_changed(void)
 		QlogDedup	dedup;
 		QcDedupTwin twin;
 		QlogFinish	request;
+		QlogCopy	copy;
 
 		if (!qlog_twin_get_replacer(i, &dedup))
 			continue;
@@ -300,7 +316,7 @@ qlog_twin_delete_changed(void)
 		request = *qlog_stage_newest_finish(dedup.queue, twin.cell.id);
 
 		/* The pause of its key would end with it. */
-		if (request.due == QC_NEVER)
+		if (request.due == QC_NEVER || (twin.verdict == QC_DEDUP_TAKEN && qlog_twin_stays_paused(dedup.queue, &twin.cell, &copy)))
 			continue;
 		qlog_twin_check_replacer(&dedup, twin.cell.id);
 		request.group = QLOG_ALL_GROUPS;

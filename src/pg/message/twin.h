@@ -45,4 +45,7 @@ extern void qlog_twin_check_replacer(const QlogDedup *dedup, const uint8 *id);
 /* At PRE_COMMIT, delete the twins that the transaction also reschedules, or their copies would stand beside the new messages. */
 extern void qlog_twin_delete_changed(void);
 
+/* Look at a twin. Does it hold a pause for some group, which this transaction leaves alone? */
+extern bool qlog_twin_stays_paused(uint64 queue, const QcDedupCell *twin, QlogCopy *copy);
+
 #endif							/* QLOG_MESSAGE_TWIN_H */

@@ -71,6 +71,19 @@ subtest 'dumps' => sub {
 	settings_ok($db, 'bare');
 };
 
+subtest 'a dump after a seek, which changes the order of the groups' => sub {
+	$node->sql("create database $_") foreach qw(sought sought_copy);
+	$node->safe_psql(
+		'sought', q{create extension qlog;
+		select queue_subscribe('q', name) from queue_create('q'), unnest('{a, b}'::text[]) as name;
+		select queue_seek('q', 'a', to_position => 0), queue_push('q', '1')});
+	my ($script) = run_command([ 'pg_dump', $node->connstr('sought') ]);
+	my (undef, undef, $said) = $node->psql('sought_copy', $script, extra_params => ['--single-transaction']);
+
+	unlike($said, qr/WARNING|ERROR/, 'the restore does not warn');
+	is($node->safe_psql('sought_copy', 'select count(*) from qlog_messages'), 3, 'each group has the message');
+};
+
 subtest 'a clone of a template' => sub {
 	$node->sql('create database clone template shop');
 	settings_ok(session('clone'), 'the clone');
