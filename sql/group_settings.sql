@@ -3,11 +3,14 @@
 \pset tuples_only on
 \set SHOW_CONTEXT never
 SELECT queue_create('orders', '{"retry_limit": 3, "retry_delay": "0"}'), queue_subscribe('orders', 'billing'), queue_subscribe('orders', 'search');
-CREATE TEMP VIEW settings AS SELECT consumer_group, paused, options FROM qlog_stat_consumer_groups WHERE queue = 'orders' ORDER BY 1;
+CREATE TEMP VIEW settings AS SELECT consumer_group, group_paused, effective_options FROM qlog_stat_consumer_groups WHERE queue = 'orders' ORDER BY 1;
 CREATE TEMP VIEW own AS SELECT group_options FROM qlog_queues WHERE queue = 'orders';
 CREATE TEMP VIEW got AS
 SELECT g, (SELECT count(*) FROM queue_pop('orders', 10, g, auto_ack => true)) FROM unnest('{"", billing, search}'::text[]) AS g;
 CREATE PROCEDURE pg_temp.push(n int) LANGUAGE sql AS $$ SELECT queue_push('orders', to_json(i)) FROM generate_series(1, n) AS i $$;
+
+-- A query that joins the two views needs no alias for their columns.
+SELECT DISTINCT options, paused FROM qlog_stat_consumer_groups JOIN qlog_queues USING (queue) WHERE queue = 'orders';
 
 -- A group pops only while neither it nor its queue is paused.
 CALL pg_temp.push(2);

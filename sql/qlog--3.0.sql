@@ -866,7 +866,7 @@ CREATE FUNCTION qlog_stat_consumer_groups(OUT queue text, OUT consumer_group tex
                                           OUT watched_since timestamptz) RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'qlog_stat_consumer_groups' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
 COMMENT ON FUNCTION qlog_stat_consumer_groups() IS 'Rows of the view qlog_stat_consumer_groups.';
-CREATE FUNCTION qlog_stat_consumer_groups(queue text, consumer_group text, OUT paused boolean, OUT options jsonb)
+CREATE FUNCTION qlog_stat_consumer_groups(queue text, consumer_group text, OUT group_paused boolean, OUT effective_options jsonb)
 AS 'MODULE_PATHNAME', 'qlog_settings_of_group' LANGUAGE C STABLE STRICT PARALLEL UNSAFE;
 COMMENT ON FUNCTION qlog_stat_consumer_groups(text, text) IS 'Rows of the view qlog_stat_consumer_groups.';
 GRANT EXECUTE ON FUNCTION qlog_stat_consumer_groups(text, text) TO PUBLIC;
@@ -2192,13 +2192,13 @@ FROM qlog_stat_consumer_groups() AS g CROSS JOIN LATERAL qlog_stat_consumer_grou
      ('lag', g.lag::double precision), ('leased', g.leased), ('acked_total', g.acked), ('redelivered_total', g.redelivered),
      ('ready', g.ready), ('blocked', g.blocked),
      ('full_partitions', g.full_partitions), ('oldest_unacked_age_seconds', extract(epoch FROM g.oldest_unacked_age)),
-     ('last_pop_timestamp_seconds', extract(epoch FROM g.last_pop)), ('paused', s.paused::int),
+     ('last_pop_timestamp_seconds', extract(epoch FROM g.last_pop)), ('paused', s.group_paused::int),
      -- An option that is not set has its default.
-     ('retry_limit', coalesce((s.options ->> 'retry_limit'::text)::int,
-                              CASE WHEN (s.options ->> 'numbered'::text)::boolean THEN 3 ELSE 12 END)),
-     ('concurrency_limit', coalesce((s.options ->> 'concurrency_limit'::text)::int, 0)),
-     ('rate_limit', coalesce((s.options ->> 'rate_limit'::text)::int, 0)),
-     ('rate_period_seconds', extract(epoch FROM coalesce(s.options ->> 'rate_period'::text, '1 s')::interval))) AS m (name, value)
+     ('retry_limit', coalesce((s.effective_options ->> 'retry_limit'::text)::int,
+                              CASE WHEN (s.effective_options ->> 'numbered'::text)::boolean THEN 3 ELSE 12 END)),
+     ('concurrency_limit', coalesce((s.effective_options ->> 'concurrency_limit'::text)::int, 0)),
+     ('rate_limit', coalesce((s.effective_options ->> 'rate_limit'::text)::int, 0)),
+     ('rate_period_seconds', extract(epoch FROM coalesce(s.effective_options ->> 'rate_period'::text, '1 s')::interval))) AS m (name, value)
 WHERE m.value IS NOT NULL AND (SELECT state IN ('ready', 'standby') FROM server)
 UNION ALL
 SELECT 'qlog_log_' || m.name, '{}', m.value, 'log'

@@ -253,11 +253,12 @@ LANGUAGE plproxy ROWS 10 AS $$
 $$;
 
 CREATE FUNCTION qlog_router.group_rows(node int)
-RETURNS TABLE (queue text, consumer_group text, lag bigint, ready bigint, leased bigint, oldest_unacked_age interval, paused boolean, options jsonb)
+RETURNS TABLE (queue text, consumer_group text, lag bigint, ready bigint, leased bigint, oldest_unacked_age interval, group_paused boolean,
+	effective_options jsonb)
 LANGUAGE plproxy ROWS 10 AS $$
 	CLUSTER 'qlog'; RUN ON node;
-	SELECT g.* FROM (VALUES (false, NULL::jsonb)) AS absent (paused, options),
-		LATERAL (SELECT queue, consumer_group, lag, ready, leased, oldest_unacked_age, paused, options FROM qlog_stat_consumer_groups) AS g;
+	SELECT g.* FROM (VALUES (false, NULL::jsonb)) AS absent (group_paused, effective_options),
+		LATERAL (SELECT queue, consumer_group, lag, ready, leased, oldest_unacked_age, group_paused, effective_options FROM qlog_stat_consumer_groups) AS g;
 $$;
 
 -- A replaced view would lose the options that an administrator has given it, such as security_invoker.

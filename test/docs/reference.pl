@@ -29,7 +29,7 @@ my %usual = map { $_ => 1 } qw(22004 25006 42501 42602 42622 42704 42939 53100 5
 my %variant = map { $_ => 1 } qw(queues queue_name queue_names fair payload_text payload_json payload_jsonb payload_bytes role_id);
 
 # The functions whose forms exclude each other, so that each has a signature of its own.
-my %has_alternatives = map { $_ => 1 } qw(queue_pause queue_resume);
+my %has_alternatives = map { $_ => 1 } qw(queue_set queue_reset queue_pause queue_resume);
 
 # The sentences on who sees a view, which the head of its page has once.
 my $usual_readers = qr/\n(?:A role sees the queues on which it has a privilege, and pg_monitor sees all|Only members of pg_monitor may read it)\./;
@@ -172,7 +172,11 @@ sub renew_entry
 sub synopsis
 {
 	my ($name) = @_;
-	my @forms = $has_alternatives{$name} ? sort { arguments_of($a) <=> arguments_of($b) } reverse @{ $forms{$name} } : @{ $forms{$name} };
+	my @forms = @{ $forms{$name} };
+
+	# A form that only converts its arguments is no alternative.
+	@forms = sort { arguments_of($a) <=> arguments_of($b) } reverse grep { $_->{comment} !~ /^Overload: converts/ } @forms if $has_alternatives{$name};
+
 	my $summary = mark_names(comment_of($forms[0]) =~ s/\nErrors: .*//sr =~ s/$usual_readers//r);
 
 	return "*\u$forms[0]{kind}.* $summary\n\n" unless defined $forms[0]{result};

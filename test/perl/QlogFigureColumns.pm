@@ -40,7 +40,7 @@ our %CHECKED = (
 	qlog_stat_removals => [qw(by_purge by_delete by_cancel by_replacement by_ttl by_retention)],
 	qlog_stat_consumer_groups => [
 		qw(lag leased ready blocked oldest_unacked_age acked redelivered last_pop last_poll waiters watched_since
-		  failures full_partitions paused options)
+		  failures full_partitions group_paused effective_options)
 	],
 	qlog_stat_backlog => [qw(behind)],
 	qlog_stat_partitions => [qw(first_position next_position ready blocked bytes last_push)],

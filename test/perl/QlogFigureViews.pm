@@ -218,8 +218,8 @@ $ROWS{qlog_stat_consumer_groups} = sub {
 			oldest_unacked_age => age(oldest_push($group), $reading->{now}),
 			(map { $_ => $group->{$_} // 0 } qw(acked redelivered)),
 			last_pop => at($group->{last_pop}),
-			paused => $group->{paused} ? 't' : 'f',
-			options => jsonb({ %SHOWN_OPTIONS, %{ $group->{own} // {} } }),
+			group_paused => $group->{paused} ? 't' : 'f',
+			effective_options => jsonb({ %SHOWN_OPTIONS, %{ $group->{own} // {} } }),
 			full_partitions => count(grep { count(in_state('leased', items_in($group, $_))) >= $QlogFigureModel::MAX_LEASES } @partitions));
 
 		return { %row, last_poll => $row{last_pop}, waiters => 0, watched_since => undef, failures => [ 0, $group->{failures} ] }

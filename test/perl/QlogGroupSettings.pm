@@ -30,7 +30,7 @@ sub shown_settings
 {
 	my ($db, $queue) = @_;
 
-	return $db->value("select string_agg(format('%s|%s|%s', consumer_group, g.paused, group_options->consumer_group), E'\\n' order by consumer_group)
+	return $db->value("select string_agg(format('%s|%s|%s', consumer_group, group_paused, group_options->consumer_group), E'\\n' order by consumer_group)
 		from qlog_stat_consumer_groups g join qlog_queues using (queue) where queue = '" . ($queue // 'orders') . "'");
 }
 

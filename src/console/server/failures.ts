@@ -136,7 +136,7 @@ export async function previewRetry(
   await tx.widenMemory();
   const rows = await tx.rows<QueueOfFailure & { keys?: string[] | null; bytes: number }>(countByQueue(tx, since, error, sql`,
     array_agg(${LETTER_KEY}::text) FILTER (WHERE message_id IS NOT NULL) AS keys,
-    bool_or((queue, consumer_group) IN (SELECT queue, consumer_group FROM ${tx.qlog}.qlog_stat_consumer_groups WHERE paused)) AS has_paused_group,
+    bool_or((queue, consumer_group) IN (SELECT queue, consumer_group FROM ${tx.qlog}.qlog_stat_consumer_groups WHERE group_paused)) AS has_paused_group,
     sum(coalesce(octet_length(payload::text), length(payload_bytes), 0) + coalesce(octet_length(headers::text), 0)) AS bytes`));
   const retried = rows.filter((row) => row.may_retry && row.intact > 0);
   const shown = {

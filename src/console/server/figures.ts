@@ -40,7 +40,7 @@ export async function queues(tx: Transaction, meter: Meter): Promise<QueueSummar
     SELECT queue, depth, leased, delayed, dead, paused, coalesce(paused_groups, 0) AS paused_groups, coalesce(oldest, oldest_ready_age) AS oldest,
       pushed, acked, nacked + expired AS failed
     FROM ${tx.qlog}.qlog_stat_queues JOIN ${tx.qlog}.qlog_queues USING (queue)
-    LEFT JOIN (SELECT queue, max(oldest_unacked_age) AS oldest, count(*) FILTER (WHERE paused) AS paused_groups
+    LEFT JOIN (SELECT queue, max(oldest_unacked_age) AS oldest, count(*) FILTER (WHERE group_paused) AS paused_groups
       FROM ${tx.qlog}.qlog_stat_consumer_groups GROUP BY queue) AS g USING (queue)`);
   meter.keepOnly(new Set(rows.map((row) => row.queue)));
   return rows.map(({ pushed, acked, failed, ...row }) => ({ ...row, rates: meter.rates(row.queue, { pushed, acked, failed }) }));
@@ -59,7 +59,8 @@ export async function queue(tx: Transaction, meter: Meter, name: string): Promis
     });
   }
   const groups = await tx.rows<Group>(sql`
-    SELECT consumer_group, lag, ready, blocked, leased, waiters, failures, oldest_unacked_age, last_pop, last_poll, paused, options,
+    SELECT consumer_group, lag, ready, blocked, leased, waiters, failures, oldest_unacked_age, last_pop, last_poll,
+      group_paused AS paused, effective_options AS options,
       coalesce((SELECT group_options FROM ${qlog}.qlog_queues WHERE queue = ${name}) -> consumer_group, '{}') AS own_options
     FROM ${qlog}.qlog_stat_consumer_groups WHERE queue = ${name} ORDER BY consumer_group`);
 

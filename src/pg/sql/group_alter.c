@@ -165,7 +165,7 @@ qlog_options_of_groups(PG_FUNCTION_ARGS)
 	return DirectFunctionCall1(jsonb_in, CStringGetDatum(psprintf("{%s}", members.data)));
 }
 
-/* qlog_stat_consumer_groups.paused and .options */
+/* qlog_stat_consumer_groups.group_paused and .effective_options */
 Datum
 qlog_settings_of_group(PG_FUNCTION_ARGS)
 {

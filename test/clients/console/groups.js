@@ -12,7 +12,7 @@ const create = (options = {}) => sql(`SELECT queue_create('orders', '${JSON.stri
 const setOwn = (name, value) => sql("SELECT queue_set('orders', $1::text, $2::text, consumer_group => 'billing')", name, value);
 const pause = (group) => sql("SELECT queue_pause('orders', 'pop', consumer_group => $1::text)", group);
 const pop = (group) => sql("SELECT count(*) FROM queue_pop('orders', 99, $1)", group);
-const pausedGroups = () => sql("SELECT quote_literal(consumer_group) FROM qlog_stat_consumer_groups WHERE paused ORDER BY 1");
+const pausedGroups = () => sql("SELECT quote_literal(consumer_group) FROM qlog_stat_consumer_groups WHERE group_paused ORDER BY 1");
 const stored = () => sql("SELECT options - 'lease', group_options, paused FROM qlog_queues");
 
 const rows = (page, name) => panel(page, name).locator('tbody tr');

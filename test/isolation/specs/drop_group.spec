@@ -23,7 +23,7 @@ step b_force   { SELECT queue_unsubscribe('h', 'old', force => true); }
 step b_pause   { SELECT queue_pause('h', 'pop', 'old'); }
 step b_commit  { COMMIT; }
 session c
-step c_list    { SELECT consumer_group, paused, options, (SELECT count(*) FROM qlog_messages AS m WHERE m.queue = 'h') FROM qlog_stat_consumer_groups WHERE queue = 'h'; }
+step c_list    { SELECT consumer_group, group_paused, effective_options, (SELECT count(*) FROM qlog_messages AS m WHERE m.queue = 'h') FROM qlog_stat_consumer_groups WHERE queue = 'h'; }
 
 permutation b_begin b_swap a_push b_commit c_list
 permutation b_begin b_swap a_delay b_commit c_list

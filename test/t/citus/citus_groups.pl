@@ -12,7 +12,7 @@ my $create = q{select queue_create('events'), queue_subscribe('events', 'billing
 	queue_unsubscribe('events', '')};
 my $change = q{select queue_pause('events', 'pop', consumer_group => 'billing'),
 	queue_set('events', 'concurrency_limit', 2, consumer_group => 'search')};
-my $settings = q{select consumer_group, paused, options->>'concurrency_limit' from qlog_stat_consumer_groups where queue = 'events' order by 1};
+my $settings = q{select consumer_group, group_paused, effective_options->>'concurrency_limit' from qlog_stat_consumer_groups where queue = 'events' order by 1};
 my $changed = "billing|t|\nsearch|f|2";
 
 # Pushes five messages, and returns how many of them a pop gives to billing and to search.

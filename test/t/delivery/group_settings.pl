@@ -153,7 +153,7 @@ subtest 'names and definitions' => sub {
 subtest 'a transaction with more than 32 changes' => sub {
 	my $each = q{from generate_series(1, 40) n, concat('g', n) name};
 	my $right = qq{select count(*) $each join qlog_stat_consumer_groups g on (g.queue, g.consumer_group) = ('wide', name)
-		where g.paused = (n % 2 = 0) and (g.options->'retry_limit')::int = case when n % 5 = 0 then 12 else n end};
+		where group_paused = (n % 2 = 0) and (effective_options->'retry_limit')::int = case when n % 5 = 0 then 12 else n end};
 
 	run_all($UNDO, q{select queue_create('wide')}, 'begin',
 		"select queue_subscribe('wide', name), queue_pause('wide', 'pop', name), queue_set('wide', 'retry_limit', '99', name) $each",

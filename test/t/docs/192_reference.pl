@@ -32,7 +32,7 @@ page_sql_ok($node, 'shop', $_, 'app') foreach @pages_of_jobs, @pages;
 
 # The values of the required arguments, by name or else by type. An optional argument gets its printed default.
 my %value = (
-	queue => q{'q'}, role => q{'app'}, privilege => q{'pop'}, function => q{'md5(text)'}, option => q{'lease'}, value => q{'1 h'}, operations => q{'[]'}, jsonb => q{'{}'},
+	queue => q{'q'}, role => q{'app'}, privilege => q{'pop'}, function => q{'md5(text)'}, option => q{'retry_limit'}, value => q{'1'}, side => q{'pop'}, operations => q{'[]'}, jsonb => q{'{}'},
 	payloads => q{'[]'}, ledger => 'NULL', message => q{(select m from qlog.queue_export('q') m limit 1)},
 	text => q{'other'}, json => q{'1'}, bigint => '1', uuid => 'gen_random_uuid()', timestamptz => 'now()', regrole => q{'app'},
 	'json[]' => q{'{1}'}, 'bytea[]' => q{'{1}'}, 'bigint[]' => q{'{}'}, 'uuid[]' => q{'{}'}, 'text[]' => q{'{1}'}, interval => q{'1 ms'});
@@ -62,7 +62,11 @@ sub call_of
 		$default //= q{'pop'} if $argument eq 'side';
 		push @arguments, "$argument => " . ($argument eq 'to_end' ? 'true' : $default // 'NULL') . "::$type";
 	}
-	return ($signature =~ /^queue_(?:pause|resume)\(.*partition/ ? "$name of a partition" : $name, ($call // 'SELECT ') . "qlog.$name(" . join(', ', @arguments) . ')');
+
+	# These functions have several signatures.
+	my ($target) = $signature =~ /^queue_(?:set|reset|pause|resume)\(.*?(partition|group)/;
+
+	return ($target ? "$name of a $target" : $name, ($call // 'SELECT ') . "qlog.$name(" . join(', ', @arguments) . ')');
 }
 
 my %calls = map { call_of($_) } map { split /^(?=\w)/m, $_->{code} } map { page_blocks($_, 'text') } @pages;
@@ -86,9 +90,9 @@ my (undef, $printed, $errors) = $node->psql('shop', $script, on_error_stop => 0)
 my %states = $printed =~ /^state of (.*): (\w+)$/mg;
 
 # These calls reach their function, which refuses them: the queue exists, there is no trigger, handler or schedule, there is nothing
-# to adopt, no message to hold a pause, and no Citus. The sample values are no cron expression.
+# to adopt, no message to hold a pause, and no Citus. The group has unfinished messages. The sample values are no cron expression.
 my %refused = (queue_create => '42710', queue_push_row => '39P01', handler_run => '42704', qlog_adopt => '55000',
-	'queue_pause of a partition' => '55000',
+	'queue_pause of a partition' => '55000', queue_unsubscribe => '55000',
 	handler_set => '22004', schedule_set => '22004', schedule_next => '22023', schedule_run => '42704', qlog_citus_two_phase => '55000');
 
 is_deeply(\%states, { map { $_ => $refused{$_} // '00000' } keys %calls }, 'each of the ' . keys(%calls) . ' signatures can be called as printed')

@@ -58,6 +58,7 @@ my @states = (
 	[ 'a dead worker', 10, '{}', pushes(10), pops(10, '100 ms') ],
 	[ 'dead letters', 0, '{"retry_limit": 0}', pushes(10), pops(10), $nack ],
 	[ 'a pause', 0, '{}', pushes(100), q{select queue_pause('mail', 'both')} ],
+	[ 'a paused group', 0, '{}', pushes(100), q{select queue_pause('mail', 'pop', consumer_group => '')} ],
 	[ 'an open rate limit', 1, '{"rate_limit": 1}', pushes(100) ],
 	[ 'a used rate limit', 1, '{"rate_limit": 2, "rate_period": "1 day"}', pushes(100), $finish ],
 	[ 'long jobs behind a rate limit', 6, '{}', pushes(100), pops(5), q{select queue_set('mail', 'rate_limit', '1')} ],

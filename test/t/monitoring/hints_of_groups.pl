@@ -34,7 +34,7 @@ sub groups_with
 		from qlog_health(idle => '0', behind => '0') where queue = $q and finding = '$finding'");
 }
 
-sub paused_groups { return $node->sql("select consumer_group from qlog_stat_consumer_groups where queue = $q and paused") }
+sub paused_groups { return $node->sql("select consumer_group from qlog_stat_consumer_groups where queue = $q and group_paused") }
 
 # Lets billing's next message fail so many times.
 sub fail_often
@@ -140,7 +140,7 @@ subtest "keeps_failing follows the group's retry_limit" => sub {
 };
 
 subtest 'failed_expired' => sub {
-	my $limits = "select string_agg(options ->> 'retry_limit', ' ' order by consumer_group) from qlog_stat_consumer_groups where queue = $q";
+	my $limits = "select string_agg(effective_options ->> 'retry_limit', ' ' order by consumer_group) from qlog_stat_consumer_groups where queue = $q";
 
 	stage_groups();
 	set_own('retry_limit', 20);

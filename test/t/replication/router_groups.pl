@@ -35,7 +35,7 @@ $server->sql(qq{create extension qlog_router version '1.2' cascade;
 is($server->sql(q{select reloptions from pg_class where relname = 'qlog_queues'}), '{security_invoker=true}', "the update keeps a view's options");
 
 my $router = QlogWire->to($server);
-my $settings = q{select node, paused, options ->> 'retry_limit' from qlog_stat_consumer_groups where consumer_group = 'billing' order by 1};
+my $settings = q{select node, group_paused, effective_options ->> 'retry_limit' from qlog_stat_consumer_groups where consumer_group = 'billing' order by 1};
 my @new_calls = (
 	q{queue_set('split', 'retry_limit', '3', consumer_group => 'billing')},
 	q{queue_pause('split', 'pop', consumer_group => 'billing')},

@@ -51,7 +51,7 @@ const DUE = `
 // The queues in which the group has its own pause. to_jsonb() gives NULL where the view lacks that.
 const PAUSED_FOR_GROUP = `
   SELECT queue FROM qlog.qlog_stat_consumer_groups AS g
-  WHERE queue = ANY ($1) AND consumer_group = $2 AND to_jsonb(g) ->> 'paused' = 'true'`;
+  WHERE queue = ANY ($1) AND consumer_group = $2 AND to_jsonb(g) ->> 'group_paused' = 'true'`;
 
 /**
  * drain() skips no limit. The view tells only the kind of limit that a job waits for.
