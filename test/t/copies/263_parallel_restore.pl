@@ -23,7 +23,7 @@ $node->safe_psql('source', qq{create extension pgmq cascade;
 	create foreign table limited ($columns) server queue_copy options (queue 'limited');
 	select queue_push(q, n::text, 'k' || n % 7, 'd' || n) from unnest('{jobs,limited}'::text[]) q, generate_series(1, 500) n;
 	select pgmq.send(q, to_jsonb(n)) from unnest('{sent,held}'::text[]) q, generate_series(1, 500) n;
-	select queue_push('jobs', '0', deliver_at => '2100-01-01'), queue_unsubscribe('limited', '');
+	select queue_push('jobs', '0', deliver_at => '2100-01-01'), queue_unsubscribe('limited', '', force => true);
 	select queue_set(q, 'max_bytes', '1kB'), queue_set(q, 'delay', '1 h'), queue_pause(q, 'both') from unnest('{limited,held}'::text[]) q});
 system_or_bail('pg_dump', '-Fc', '-f', $dump, $node->connstr('source'));
 

@@ -16,7 +16,7 @@ $node->sql(q{
 	select from queue_pop('mail', lease => '1 h');
 
 	create function all_leases() returns setof qlog_leases language sql as 'select * from qlog_leases()';
-	create function all_groups() returns setof qlog_stat_consumer_groups language sql as 'select * from qlog_stat_consumer_groups()';
+	create function all_groups() returns setof qlog_stat_consumer_groups language sql as 'select * from qlog_stat_consumer_groups';
 	create view old_leases as select * from qlog_leases();
 	create view old_groups as select g.*, n from qlog_stat_consumer_groups() with ordinality g, generate_series(1, 1) n;
 
@@ -57,11 +57,12 @@ like($warnings, qr/HINT: .*ALTER VIEW lends SET \(security_invoker = true\)/, 'w
 is($node->sql($use), $before, 'functions and views of users work after it');
 
 is( $node->sql(q{
-		select count(*) > 20, string_agg(relname, ' ') filter (where (of_view.names, of_view.types) is distinct from (proargnames[pronargs + 1:], proallargtypes[pronargs + 1:]))
+		select count(*) > 20, string_agg(distinct relname, ' ' order by relname)
+			filter (where (of_view.names, of_view.types) is distinct from (proargnames[pronargs + 1:], proallargtypes[pronargs + 1:]))
 		from pg_class c join pg_proc on proname = relname,
 		lateral (select array_agg(attname::text order by attnum), array_agg(atttypid order by attnum) from pg_attribute where attrelid = c.oid) of_view (names, types)
 		where relkind = 'v' and relname ~ '^qlog_'}),
-	't|', 'each view has the columns of the function of its name');
+	't|qlog_queues qlog_stat_consumer_groups', 'each view has the columns of the function of its name, but for the two that add the settings of groups');
 
 my $check = q{select status, detail from qlog_check_setup() where name = 'views'};
 like($node->sql($check), qr/^warning\|.*: public\.lends, other\."Lends too"\.$/, 'qlog_check_setup names those views too');
