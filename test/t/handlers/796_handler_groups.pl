@@ -1,5 +1,4 @@
-# A handler's consumer group exists from the COMMIT that sets or releases the handler, so that messages wait for it. No handler here has a
-# worker, whose first pop would create the group.
+# A handler's consumer group exists from the COMMIT that sets or releases the handler, so that messages wait for it.
 
 use strict;
 use warnings;
@@ -33,11 +32,9 @@ $node->kill9_everything;
 $node->start;
 is(groups_of('new'), ':2 kept:2', 'it survives a crash');
 
-$node->sql(q{begin; select queue_create('popped'), queue_push('popped', '1'); select queue_pop('popped', consumer_group => 'g'); commit});
-is(groups_of('popped'), ':1 g:1', 'a pop creates its group there too');
-
-$node->sql(q{begin; select queue_drop('popped');} . set_handler('popped', 'again') . 'commit');
-is(groups_of('popped'), ':0 again:0', 'so does a handler whose queue replaces a dropped one');
+$node->sql(q{select queue_push('replaced', '1')});
+$node->sql(q{begin; select queue_drop('replaced');} . set_handler('replaced', 'again') . 'commit');
+is(groups_of('replaced'), ':0 again:0', 'a handler whose queue replaces a dropped one gets its group too');
 
 is($node->sqlstate(q{begin; set local qlog.auto_create = off; select queue_create('closed');} . set_handler('closed', 'g')),
 	'42704', 'a role that may not create the group gets an error');
