@@ -10,7 +10,7 @@ use PostgreSQL::Test::Utils;
 use QlogNode;
 use Test::More;
 
-my $node = QlogNode->started('main', conf => [ 'fsync = off', 'log_statement = all' ]);
+my $node = QlogNode->started('main', conf => [ 'fsync = off', 'log_statement = all', 'qlog.max_pop_wait = 3min' ]);
 my $worker;
 
 END { local $? = $?; $worker->kill_kill(grace => 1) if $worker; }

@@ -8,7 +8,7 @@ use QlogNode;
 use QlogWire;
 use Test::More;
 
-my $node = QlogNode->started('main', init => { allows_streaming => 1 }, conf => ['fsync = off']);
+my $node = QlogNode->started('main', init => { allows_streaming => 1 }, conf => [ 'fsync = off', 'qlog.max_pop_wait = 3min' ]);
 my $schedulers = q{select count(*) from pg_stat_activity where backend_type = 'qlog scheduler'};
 my $open_flow = q{select flow_push(flow_open('albums'), 'photos', '1')};
 my $ack = q{select job_ack(lease_id, message_id) from queue_pop('photos')};
