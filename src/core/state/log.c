@@ -161,9 +161,8 @@ qc_log_ids(QcState *st, uint32_t *at, uint64_t *ids, uint32_t max)
 	return n;
 }
 
-/* Zero-filled size of a file of the log. */
-static uint64_t
-log_file_allocated(const QcLog *log, uint64_t file, uint64_t segment_size)
+uint64_t
+qc_log_file_allocated(const QcLog *log, uint64_t file, uint64_t segment_size)
 {
 	qc_assert(file >= log->file && file <= log->last_file);
 	if (file == log->last_file)
@@ -179,7 +178,7 @@ log_fits_ahead(const QcLog *log, uint64_t credit, uint64_t record, uint64_t segm
 
 	for (uint64_t file = log->file + 1; file <= log->last_file; file++)
 	{
-		uint64_t	usable = log_file_allocated(log, file, segment_size) - QC_FILE_HEADER_SIZE;
+		uint64_t	usable = qc_log_file_allocated(log, file, segment_size) - QC_FILE_HEADER_SIZE;
 
 		/* A record that does not fit at the end of this file wastes less than its own size. */
 		if (usable >= record)
@@ -279,7 +278,7 @@ qc_log_place(QcState *st, QcLog *log, uint64_t size, uint64_t segment_size)
 	while (log->tail + size > log->allocated)
 	{
 		assert(log->file < log->last_file);
-		log->allocated = log_file_allocated(log, log->file + 1, segment_size);
+		log->allocated = qc_log_file_allocated(log, log->file + 1, segment_size);
 		log->closed_bytes += log->tail;
 		log->file++;
 		log->tail = QC_FILE_HEADER_SIZE;
@@ -300,7 +299,7 @@ qc_log_seal(QcState *st, QcLog *log, uint64_t segment_size)
 	if (log->tail == QC_FILE_HEADER_SIZE || log->last_file == log->file ||
 		!log_fits_ahead(log, log->credit, log->credit > 0 ? log->record_max : 0, segment_size))
 		return false;
-	log->allocated = log_file_allocated(log, log->file + 1, segment_size);
+	log->allocated = qc_log_file_allocated(log, log->file + 1, segment_size);
 	log->closed_bytes += log->tail;
 	log->file++;
 	log->tail = QC_FILE_HEADER_SIZE;

@@ -73,6 +73,9 @@ typedef struct QcPlace
 
 extern QcLog *qc_log_by_id(QcState *st, uint64_t id);
 
+/* Zero-filled size of the active file, or of a later one. */
+extern uint64_t qc_log_file_allocated(const QcLog *log, uint64_t file, uint64_t segment_size);
+
 /* Append a log to a list, or remove it from the list. Both are idempotent. */
 extern void qc_log_list(QcState *st, QcLog *log, QcLogList list);
 extern void qc_log_unlist(QcState *st, QcLog *log, QcLogList list);

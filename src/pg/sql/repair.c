@@ -2,7 +2,8 @@
  * repair.c
  *		qlog_repair: restoring or giving up the unreadable messages of a queue.
  *
- * First the records that the WAL still has are written back. If damage remains:
+ * First the records that the WAL still has are written back, and the log gets files for its next
+ * records if those are gone. If damage remains:
  *
  * 1. The queue is put out of service, so that it cannot change, and its log is verified.
  *
@@ -38,6 +39,7 @@
 #include "pg/damage/from_wal.h"
 #include "pg/damage/refused_start.h"
 #include "pg/damage/verify.h"
+#include "pg/log/room.h"
 #include "pg/shared/gate.h"
 #include "pg/files/open_files.h"
 #include "pg/shared/snapshot.h"
@@ -470,6 +472,8 @@ qlog_repair(PG_FUNCTION_ARGS)
 	damaged = repair_queue_is_damaged(repair.queue.id);
 	repair_verify_queue(&repair);
 	is_refilled = (repair.verify.nfindings > 0 || repair.verify.nmissing > 0) && repair_from_wal(&repair);
+	if (!repair.dry_run)
+		qlog_log_restore_room(repair.queue.log);
 	if (!repair.dry_run && (damaged || repair.verify.nfindings > 0 || repair.verify.nmissing > 0))
 		repair_run_steps(&repair);
 	else

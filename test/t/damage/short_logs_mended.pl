@@ -8,6 +8,7 @@ use PostgreSQL::Test::Utils;
 use QlogNode;
 use QlogWire;
 use Test::More;
+use Time::HiRes qw(usleep);
 
 QlogNode::plain_layout();
 
@@ -83,15 +84,42 @@ foreach (
 	is(shown() . '; ' . findings(), "$all; 0", "$what: it restores all messages");
 }
 
-# A running server knows where the log ends, even if that file is gone.
-foreach my $first (3, 1)
+# The server prepares the next file of a growing log in the background.
+sub await_next_file
+{
+	until (-e file(4))
+	{
+		$node->sql("select queue_push('$queue', '[]')");
+		$node->sql("delete from qlog_messages where queue = '$queue' and payload::text = '[]'");
+		usleep(50_000);
+	}
+	$node->sql('select qlog_checkpoint()');
+	return;
+}
+
+# A running server knows where the log ends, even if that file is gone. File 4 has no records yet.
+foreach my $first (4, 3, 1)
 {
 	fill_new_queue();
+	await_next_file();
 	unlink map { file($_) } $first .. 4;
 	is($node->sql("select count(messages) from qlog_repair('$queue', false)"), 0, "the files from $first on are gone: a repair loses nothing");
 	push_each(31 .. 42);
 	crash_with(sub { });
 	is(shown() . '; ' . findings(), join(' ', 1 .. 42) . '; 0', "the files from $first on are gone: the log goes on");
+}
+
+# The WAL has nothing of the active file, or that file had no records.
+foreach my $messages (0, 5)
+{
+	new_queue();
+	push_each(1 .. $messages) if $messages;
+	$node->sql('select qlog_checkpoint(); checkpoint');
+	unlink glob $node->log_dir($log) . '/*.qlog';
+	is($node->sql("select coalesce(sum(messages), 0) from qlog_repair('$queue', false)"), $messages, "the active file is gone with $messages messages: a repair gives up these");
+	push_each(31 .. 42);
+	crash_with(sub { });
+	is(shown() . '; ' . findings(), join(' ', 31 .. 42) . '; 0', "the active file is gone with $messages messages: the log goes on");
 }
 
 # The session that repairs has the removed file open.
