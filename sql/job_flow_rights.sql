@@ -22,6 +22,35 @@ SELECT flow_push(:'f', 'notify', '0') IS NOT NULL;
 RESET ROLE;
 SELECT flow_cancel(:'f');
 
+-- A further member of the same transaction notices a cancel, and a privilege that was revoked.
+SELECT f, flow_push(f, 'payments', '0') AS member FROM flow_open('notify') AS f \gset
+BEGIN;
+SELECT flow_push(:'f', 'own', '1') IS NOT NULL, flow_cancel(:'f');
+SELECT flow_push(:'f', 'own', '2');
+ROLLBACK;
+BEGIN;
+SET ROLE regress_pusher;
+SELECT flow_push(:'f', 'own', '1') IS NOT NULL;
+RESET ROLE;
+SELECT queue_revoke('notify', 'regress_pusher', 'push');
+SET ROLE regress_pusher;
+SELECT flow_push(:'f', 'own', '2');
+ROLLBACK;
+
+-- One member opens the view neither for another queue, nor for one to which the role may only pop.
+SELECT queue_id AS payments FROM job_queues WHERE queue = 'payments' \gset
+SET ROLE regress_worker;
+BEGIN;
+SELECT flow_push(:'f', 'notify', '1') IS NOT NULL;
+INSERT INTO _qlog_jobs.members_to_add VALUES (:'f', gen_random_uuid(), :payments, '');
+ROLLBACK;
+BEGIN;
+SELECT flow_push(:'f', 'notify', '1') IS NOT NULL;
+INSERT INTO _qlog_jobs.members_to_add VALUES (:'f', gen_random_uuid(), _qlog_jobs.register(_qlog_jobs.qlog_id_of('payments')), '');
+ROLLBACK;
+RESET ROLE;
+SELECT flow_cancel(:'f');
+
 -- The members of a dropped queue keep nobody out.
 SELECT f, flow_push(f, 'brief', '1') AS member FROM flow_open('notify', on_failure => 'stop') AS f \gset
 SELECT queue_drop('brief');
@@ -76,7 +105,8 @@ SELECT flow_push(:'f', 'payments', '5', dedup_id => 'twice', on_duplicate => 're
 SET ROLE regress_pusher;
 BEGIN;
 SELECT flow_open('own') AS own \gset
-INSERT INTO _qlog_jobs.members_to_add SELECT :'own', :'replaced', queue_id, '', 'zzz' FROM job_queues WHERE queue = 'own';
+SELECT _qlog_jobs.begin_adding(:'own');
+INSERT INTO _qlog_jobs.members_to_add VALUES (:'own', :'replaced', _qlog_jobs.register(_qlog_jobs.qlog_id_of('own')), '', 'zzz');
 COMMIT;
 RESET ROLE;
 CALL job_upkeep();

@@ -192,16 +192,14 @@ END $$;
 --   FOR SHARE           only during their COMMIT, which fails if the flow has ended
 --   FOR NO KEY UPDATE   for a cancel or a stop, which therefore waits only for COMMITs
 
--- For a flow of an earlier transaction, the note shows that begin_adding has checked the role.
+-- Has the current role just passed begin_adding for this flow, and register for this id, and may it
+-- push to that queue?
+CREATE FUNCTION _qlog_jobs.may_add(flow uuid, id int) RETURNS boolean
+LANGUAGE c STRICT AS '$libdir/qlog', 'qlog_jobs_may_add';
+
 CREATE VIEW _qlog_jobs.members_to_add AS
-    SELECT flow_id, message_id, queue_id, consumer_group, dedup_key FROM _qlog_jobs.members AS m
-    WHERE (SELECT q.may_push FROM _qlog_jobs.queues AS q WHERE q.queue_id = m.queue_id)
-        AND (SELECT (SELECT q.may_push OR q.may_pop OR q.may_manage FROM _qlog_jobs.queues AS q
-                     WHERE q.queue_id = f.queue_id)
-                AND (f.opened_at = now() OR EXISTS (
-                    SELECT FROM _qlog_jobs.notes
-                    WHERE (xact, subject, kind) = (pg_current_xact_id(), f.flow_id, 'adding')))
-             FROM _qlog_jobs.flows AS f WHERE f.flow_id = m.flow_id)
+    SELECT flow_id, message_id, queue_id, consumer_group, dedup_key FROM _qlog_jobs.members
+    WHERE _qlog_jobs.may_add(flow_id, queue_id)
     WITH CHECK OPTION;
 
 -- Raises the error for a member that comes too late.
@@ -249,7 +247,7 @@ BEGIN
     END IF;
 END $$;
 
--- Calls check_adding, and then keep_flow_open.
+-- Calls check_adding, and then keep_flow_open. Further members of the same flow need neither.
 CREATE FUNCTION _qlog_jobs.begin_adding(flow uuid) RETURNS void
 LANGUAGE c AS '$libdir/qlog', 'qlog_jobs_begin_adding';
 
@@ -313,11 +311,11 @@ FOR EACH ROW WHEN (NEW.kind = 'adding') EXECUTE FUNCTION _qlog_jobs.commit_addin
 CREATE FUNCTION _qlog_jobs.dedup_key(partition text, dedup_id text) RETURNS text IMMUTABLE
 RETURN coalesce(partition, '') || E'\n' || dedup_id;
 
-CREATE FUNCTION @extschema@.flow_push_batch(
-    flow_id uuid, queue text, payloads text[], partitions text[] DEFAULT NULL,
-    dedup_ids text[] DEFAULT NULL, headers text[] DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
-    delay interval DEFAULT NULL, ttl interval DEFAULT NULL, on_duplicate text DEFAULT NULL,
-    consumer_group text DEFAULT NULL) RETURNS SETOF uuid
+-- Does the work of flow_push_batch. It returns an array, so that flow_push needs no query around it.
+CREATE FUNCTION _qlog_jobs.push_members(
+    flow_id uuid, queue text, payloads text[], partitions text[], dedup_ids text[], headers text[],
+    deliver_at timestamptz, delay interval, ttl interval, on_duplicate text, consumer_group text)
+RETURNS uuid[]
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     marked pg_catalog.json[] := array_fill(with_header(NULL, 'qlog_flow', flow_id::text),
@@ -325,7 +323,6 @@ DECLARE
     of_queue bigint;
     own_id int;
     ids pg_catalog.uuid[];
-    member_id pg_catalog.uuid;
 BEGIN
     PERFORM begin_adding(flow_id);
     IF headers IS NOT NULL THEN
@@ -346,7 +343,7 @@ BEGIN
 
     -- In a queue without groups, a member waits for the default group.
     IF consumer_group IS NOT NULL THEN
-        IF flow_push_batch.consumer_group <> ALL (
+        IF push_members.consumer_group <> ALL (
             SELECT coalesce(g.consumer_group, '')
             FROM (SELECT) AS one LEFT JOIN groups_of(of_queue) AS g ON true)
         THEN
@@ -359,12 +356,27 @@ BEGIN
 
     -- A duplicate has the id of the earlier job, which may be a member already.
     INSERT INTO members_to_add
-    SELECT flow_id, j.id, own_id, coalesce(flow_push_batch.consumer_group, g.consumer_group, ''),
+    SELECT flow_id, j.id, own_id, coalesce(push_members.consumer_group, g.consumer_group, ''),
         dedup_key(j.partition, j.dedup_id)
     FROM unnest(ids, partitions, dedup_ids) AS j (id, partition, dedup_id)
-    LEFT JOIN groups_of(of_queue) AS g ON flow_push_batch.consumer_group IS NULL
+    LEFT JOIN groups_of(of_queue) AS g ON push_members.consumer_group IS NULL
     ON CONFLICT DO NOTHING;
-    FOREACH member_id IN ARRAY ids LOOP
+    RETURN ids;
+END $$;
+
+CREATE FUNCTION @extschema@.flow_push_batch(
+    flow_id uuid, queue text, payloads text[], partitions text[] DEFAULT NULL,
+    dedup_ids text[] DEFAULT NULL, headers text[] DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+    delay interval DEFAULT NULL, ttl interval DEFAULT NULL, on_duplicate text DEFAULT NULL,
+    consumer_group text DEFAULT NULL) RETURNS SETOF uuid
+LANGUAGE plpgsql AS $$
+DECLARE
+    member_id pg_catalog.uuid;
+BEGIN
+    FOREACH member_id IN ARRAY _qlog_jobs.push_members(
+        flow_id, queue, payloads, partitions, dedup_ids, headers, deliver_at, delay, ttl,
+        on_duplicate, consumer_group)
+    LOOP
         RETURN NEXT member_id;
     END LOOP;
 END $$;
@@ -378,10 +390,10 @@ CREATE FUNCTION @extschema@.flow_push(
     headers json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL, delay interval DEFAULT NULL,
     ttl interval DEFAULT NULL, on_duplicate text DEFAULT NULL, consumer_group text DEFAULT NULL)
 RETURNS uuid
-RETURN (SELECT @extschema@.flow_push_batch(
+RETURN (_qlog_jobs.push_members(
     flow_id, queue, ARRAY[payload::text], ARRAY[partition], ARRAY[dedup_id],
     CASE WHEN headers IS NOT NULL THEN ARRAY[headers::text] END,
-    deliver_at, delay, ttl, on_duplicate, consumer_group));
+    deliver_at, delay, ttl, on_duplicate, consumer_group))[1];
 COMMENT ON FUNCTION @extschema@.flow_push(
     uuid, text, json, text, text, json, timestamptz, interval, interval, text, text) IS
 'Pushes one member of a flow, as flow_push_batch does, and returns its id.';

@@ -14,8 +14,6 @@ BEGIN
         '@extschema@.job_long_jobs(text, text, text, uuid, text, int, text)',
         '@extschema@.flow_open(text, json, text, text, interval)',
         '@extschema@.flow_set(uuid, timestamptz, json)',
-        '@extschema@.flow_push_batch(uuid, text, text[], text[], text[], text[], '
-            'timestamptz, interval, interval, text, text)',
         '@extschema@.flow_members(uuid)',
         '@extschema@.flow_continue(uuid)',
         '@extschema@.flow_cancel(uuid)',
@@ -35,6 +33,8 @@ BEGIN
         '_qlog_jobs.redrive_records(uuid, text[], bigint, text, int, bigint, text[])',
         '_qlog_jobs.register_acked(bigint, text, uuid[])',
         '_qlog_jobs.check_redriven_ids(bigint, bigint, uuid[])',
+        '_qlog_jobs.push_members(uuid, text, text[], text[], text[], text[], '
+            'timestamptz, interval, interval, text, text)',
         '_qlog_jobs.commit_adding()',
         '_qlog_jobs.count_members(uuid, text[], boolean)',
         '_qlog_jobs.holder(uuid, int, text)',

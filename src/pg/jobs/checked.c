@@ -21,6 +21,7 @@
 PG_FUNCTION_INFO_V1(qlog_jobs_send);
 PG_FUNCTION_INFO_V1(qlog_jobs_begin_adding);
 PG_FUNCTION_INFO_V1(qlog_jobs_register);
+PG_FUNCTION_INFO_V1(qlog_jobs_may_add);
 PG_FUNCTION_INFO_V1(qlog_jobs_relink_queue);
 
 static bool
@@ -66,13 +67,21 @@ qlog_jobs_send(PG_FUNCTION_ARGS)
 	return checked_answer_is(again, "over") || checked_answer_is(again, "unknown") ? again : answer;
 }
 
-/* Who has passed check_adding() last, and for which flow. */
+/* Who has passed begin_adding() last, and for which flow. */
 static struct
 {
 	FullTransactionId xid;		/* of the subtransaction, which has locked the flow */
 	Oid			role;
 	pg_uuid_t	flow;
 }			last_adder;
+
+/* What register() has been asked last, and its answer. */
+static struct
+{
+	FullTransactionId xid;		/* of the subtransaction; its rollback may take the id back */
+	uint64		queue;
+	int32		id;
+}			last_registered;
 
 static bool
 checked_is_last_adder(NullableDatum flow)
@@ -82,20 +91,63 @@ checked_is_last_adder(NullableDatum flow)
 		memcmp(&last_adder.flow, DatumGetUUIDP(flow.value), sizeof(pg_uuid_t)) == 0;
 }
 
+/* Return the row with this primary key, or NULL. */
+static const QlogJobsRow *
+checked_find_row(QlogJobsIndex primary_key, Datum key)
+{
+	List	   *rows = qlog_jobs_find(primary_key, &key, 1, 1);
+
+	return rows == NIL ? NULL : linitial(rows);
+}
+
+/*
+ * Does a flow that has taken a member take another? Its lock prevents neither a cancel or a stop,
+ * nor that the role loses its privilege. False also means that only the SQL can tell.
+ */
+static bool
+checked_flow_takes_more(Datum id)
+{
+	const QlogJobsRow *flow = checked_find_row(QLOG_FLOWS_BY_ID, id);
+	const QlogJobsRow *known = flow == NULL ? NULL : checked_find_row(QLOG_KNOWN_BY_OWN_ID, flow->values[FLOW_QUEUE_ID]);
+	QlogListed	listed;
+
+	if (known == NULL || !qlog_jobs_column_is(flow, FLOW_STATE, "open") || !flow->nulls[FLOW_STOPPED_BY])
+		return false;
+
+	/* With another time of creation, qlog's id belongs to another queue. */
+	qlog_enter_read();
+	return qlog_list_get((uint64) DatumGetInt64(known->values[KNOWN_QLOG_ID]), &listed) &&
+		DatumGetTimestampTz(known->values[KNOWN_CREATED_AT]) == qlog_timestamptz(listed.created_at) &&
+		qlog_acl_has(&listed.queue, GetUserId(), QLOG_PRIVILEGES, ACLMASK_ANY);
+}
+
 /* SQL function _qlog_jobs.begin_adding(flow). */
 Datum
 qlog_jobs_begin_adding(PG_FUNCTION_ARGS)
 {
 	const Oid	type = UUIDOID;
 
-	/* Further members need no check here, because the view members_to_add checks the role too. */
-	if (!checked_is_last_adder(fcinfo->args[0]))
-		(void) qlog_jobs_call("check_adding", 1, &type, fcinfo->args);
+	if (checked_is_last_adder(fcinfo->args[0]) && checked_flow_takes_more(PG_GETARG_DATUM(0)))
+		PG_RETURN_VOID();
+	(void) qlog_jobs_call("check_adding", 1, &type, fcinfo->args);
 	(void) qlog_jobs_call("keep_flow_open", 1, &type, fcinfo->args);
 	last_adder.xid = GetCurrentFullTransactionIdIfAny();
 	last_adder.role = GetUserId();
 	last_adder.flow = *PG_GETARG_UUID_P(0);
 	PG_RETURN_VOID();
+}
+
+/* SQL function _qlog_jobs.may_add(flow, id). */
+Datum
+qlog_jobs_may_add(PG_FUNCTION_ARGS)
+{
+	QlogListed	listed;
+
+	if (!checked_is_last_adder(fcinfo->args[0]) || !FullTransactionIdEquals(last_registered.xid, last_adder.xid) ||
+		last_registered.id != PG_GETARG_INT32(1))
+		PG_RETURN_BOOL(false);
+	qlog_enter_read();
+	PG_RETURN_BOOL(qlog_list_get(last_registered.queue, &listed) && qlog_acl_has(&listed.queue, GetUserId(), QLOG_PUSH, ACLMASK_ANY));
 }
 
 /* The current role must have one of the privileges on the queue with this id of qlog's. The error names `needed`. */
@@ -118,6 +170,7 @@ qlog_jobs_register(PG_FUNCTION_ARGS)
 	const Oid	type = INT8OID;
 	uint64		queue = (uint64) PG_GETARG_INT64(0);
 	List	   *ids;
+	Datum		id;
 
 	checked_require(queue, QLOG_PRIVILEGES, QLOG_PUSH);
 
@@ -126,7 +179,11 @@ qlog_jobs_register(PG_FUNCTION_ARGS)
 	 * of that id.
 	 */
 	ids = IsolationUsesXactSnapshot() ? NIL : qlog_jobs_local_ids(queue);
-	return ids != NIL ? Int32GetDatum(llast_int(ids)) : qlog_jobs_call("find_or_add_id", 1, &type, fcinfo->args).value;
+	id = ids != NIL ? Int32GetDatum(llast_int(ids)) : qlog_jobs_call("find_or_add_id", 1, &type, fcinfo->args).value;
+	last_registered.xid = GetCurrentFullTransactionIdIfAny();
+	last_registered.queue = queue;
+	last_registered.id = DatumGetInt32(id);
+	return id;
 }
 
 /* SQL function _qlog_jobs.relink_queue(of_queue). */

@@ -19,6 +19,7 @@ typedef enum QlogJobsTable
 	QLOG_RESTORED_QUEUES,
 	QLOG_STEPS,
 	QLOG_OUTCOMES,
+	QLOG_FLOWS,
 	QLOG_MEMBERS,
 	QLOG_NOTES
 } QlogJobsTable;
@@ -36,6 +37,11 @@ enum
 
 enum
 {
+	FLOW_ID, FLOW_QUEUE_ID, FLOW_STATE = 6, FLOW_STOPPED_BY = 15
+};
+
+enum
+{
 	MEMBER_FLOW_ID, MEMBER_MESSAGE_ID, MEMBER_QUEUE_ID, MEMBER_GROUP, MEMBER_DEDUP_KEY, MEMBER_STATE, MEMBER_RESULT
 };
 
@@ -43,10 +49,12 @@ enum
 typedef enum QlogJobsIndex
 {
 	QLOG_KNOWN_BY_ID,			/* qlog_id */
+	QLOG_KNOWN_BY_OWN_ID,		/* queue_id */
 	QLOG_KNOWN_BY_NAME,
 	QLOG_RESTORED_BY_NAME,
 	QLOG_STEPS_BY_NAME,			/* message_id, consumer_group, kind, name */
 	QLOG_STEPS_BY_NUMBER,		/* message_id, consumer_group, kind */
+	QLOG_FLOWS_BY_ID,
 	QLOG_MEMBERS_BY_MESSAGE,
 	QLOG_NOTES_BY_SUBJECT		/* xact, subject, kind */
 } QlogJobsIndex;
