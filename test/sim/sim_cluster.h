@@ -282,6 +282,7 @@ extern void async_cover(Node *node, const ClusterTxn *txn);
 
 /* sim_cluster_guard.c; the node must be open */
 extern void work_log_decisions(Node *node);
+extern void work_prolong_term(Node *node, bool flush);
 extern void work_guard(Node *node);
 extern bool work_vouch(Node *node, uint64_t mark);
 extern void work_pg_checkpoint(Node *node);

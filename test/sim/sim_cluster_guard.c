@@ -27,6 +27,15 @@ work_log_decisions(Node *node)
 	} while (work_log(node, NULL));
 }
 
+/* End an interval within a guard's term. No confirm follows its barrier, which a quiet server may leave unflushed (G1). */
+void
+work_prolong_term(Node *node, bool flush)
+{
+	work_log_decisions(node);
+	if (node_alive(node) && node->m.st->replicating)
+		wal_barrier(node, node->m.st->seq, flush);
+}
+
 /* Take the guard's next step, which is either its barrier or its confirm (G1). */
 void
 work_guard(Node *node)

@@ -797,8 +797,10 @@ work_step(Node *node)
 		work_release(node);
 	else if (lot < 62)
 		work_finish_all(node);
-	else if (lot < 70)
+	else if (lot < 68)
 		work_log_decisions(node);
+	else if (lot < 70)
+		work_prolong_term(node, /* flush */ lot == 69);
 	else if (lot < 80)
 		work_guard(node);
 	else if (lot < 86)

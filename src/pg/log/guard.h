@@ -84,6 +84,9 @@ extern void qlog_guard_wake(void);
  */
 extern void qlog_guard_wait_inserted(uint64 seq);
 
+/* Insert a barrier for everything up to seq, and return its end. Nothing may rely on it until it is flushed. */
+extern XLogRecPtr qlog_guard_insert_barrier(uint64 seq);
+
 /* Insert a barrier for everything up to seq and flush the WAL through it; returns its end. */
 extern XLogRecPtr qlog_guard_barrier(uint64 seq);
 
