@@ -4,7 +4,7 @@
 
 const { EventEmitter } = require('node:events');
 const pg = require('pg');
-const { knownExtensions } = require('./extension');
+const { OWN_EXTENSION } = require('./extension');
 
 /**
  * What job.db needs of its call.
@@ -69,10 +69,14 @@ class JobClient extends EventEmitter {
   static Query = pg.Query;
   #call;
 
-  /** @param {Owner} call */
-  constructor(call) {
+  /**
+   * @param {Owner} call
+   * @param {import('./extension').Extension} extension
+   */
+  constructor(call, extension) {
     super();
     this.#call = call;
+    this[OWN_EXTENSION] = extension;
   }
 
   /** @param {any[]} args */
@@ -91,14 +95,13 @@ class JobClient extends EventEmitter {
 
 class JobPool extends pg.Pool {
   #call;
-  #extension;
 
   /** @param {Owner} call */
   constructor(call) {
     super();
     this.#call = call;
-    this.#extension = call.useTransaction().services.servers.extension;
-    knownExtensions.set(this, this.#extension); // So a push need not look for it.
+    // So a push need not look for it.
+    this[OWN_EXTENSION] = call.useTransaction().services.servers.extension;
   }
 
   /** Drizzle 1.0 reads its argument as a config, and opens a pool unless that has a client. */
@@ -119,8 +122,7 @@ class JobPool extends pg.Pool {
    * @returns {any}
    */
   connect(callback) {
-    const client = new JobClient(this.#call);
-    knownExtensions.set(client, this.#extension);
+    const client = new JobClient(this.#call, this[OWN_EXTENSION]);
     return callback ? callback(undefined, client, client.release) : Promise.resolve(client);
   }
 }

@@ -17,6 +17,11 @@ class QueryPromise extends Promise {
     return super.then(onResult, onError);
   }
 
+  /** Keeps a rejection from counting as unhandled, and does not ask for the result. */
+  ignoreRejection() {
+    super.then(undefined, () => {});
+  }
+
   /** The promises that then() returns are ordinary ones. */
   static get [Symbol.species]() {
     return Promise;
@@ -47,17 +52,24 @@ class PendingQueries {
    * @param {Promise<unknown>} result
    */
   track(result) {
-    const promise = new QueryPromise((resolve, reject) => result.then(resolve, reject));
-    /** @type {Promise<unknown>} */
-    const ended = promise.then(
-      () => this.#running.delete(ended),
-      (error) => {
-        this.#failures.push({ promise, error });
-        this.#running.delete(ended);
-      },
-    );
-    this.#running.add(ended);
-    promise.isAwaited = false; // Our own then() does not count.
+    // Each then() of a subclass is slow, so a query that succeeds gets none but the handler's.
+    /** @type {QueryPromise} */
+    const promise = new QueryPromise((resolve, reject) => {
+      /** @type {Promise<void>} */
+      const ended = result.then(
+        (rows) => {
+          this.#running.delete(ended);
+          resolve(rows);
+        },
+        (error) => {
+          this.#running.delete(ended);
+          this.#failures.push({ promise, error });
+          promise.ignoreRejection();
+          reject(error);
+        },
+      );
+      this.#running.add(ended);
+    });
     return promise;
   }
 
