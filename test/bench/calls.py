@@ -1,7 +1,7 @@
 """What the calls of our packages cost: instructions in the backend, and single pushes a second.
 
 The clients (calls_python.py, calls_node.mjs) first run against a server that logs each statement. Those statements are then sent again to
-a server under callgrind. None is prepared there, as behind a pooler.
+a server under callgrind. None is prepared there, as behind a pooler, except in the rows that end in DIRECT.
 """
 import csv
 import os
@@ -12,7 +12,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -30,8 +30,12 @@ WARM, TIMES = 8, 20
 PUSHES = ["INSERT", "push", "push with a key", "push with a delay", "push with a dedup id", "push with headers", "push with on_duplicate"]
 JOBS = ["job", "job with a row", "job with an outcome", "job with a step"]
 
+# These jobs are also counted as on a direct connection, where the server keeps what the client has prepared.
+DIRECT_JOBS = ["job", "job with a row", "job with a prepared row"]
+DIRECT = ", direct"
+
 # A runner sends these by the clock or while it is idle, and not for a job.
-CHORES = re.compile(r"queue_wait|queue_renew|qlog_queues|qlog_messages|qlog_claim_deaths|pg_stat_activity|pg_extension|upkeep")
+CHORES = re.compile(r"queue_wait|queue_renew|qlog_leases|qlog_queues|qlog_messages|qlog_claim_deaths|pg_stat_activity|pg_extension|upkeep")
 POP = re.compile(r"queue_pop|queue_next")
 
 
@@ -39,6 +43,7 @@ class Statement(NamedTuple):
     session: str
     sql: str
     values: list[str | None] | None  # None stands for the simple protocol.
+    is_prepared: bool = False
 
 
 IN_SQL = {
@@ -63,6 +68,11 @@ def next_line(process: "subprocess.Popen[str]") -> str:
 # Capturing
 
 
+def restart_logging() -> None:
+    run("pg_ctl", "restart", "-l", str(SERVER_LOG), "-o",
+        f"-c logging_collector=on -c log_destination=csvlog -c log_directory={WORK} -c log_filename={STATEMENT_LOG.stem} -c log_statement=all")
+
+
 @contextmanager
 def logged() -> Iterator[list[Statement]]:
     """Yield a list that afterwards has the statements which the clients have sent meanwhile."""
@@ -77,7 +87,8 @@ def logged() -> Iterator[list[Statement]]:
         found = re.match(r"(statement|execute [^:]*): (.*)", message, re.DOTALL)
         if found and application != "psql":
             values = [None if each == "NULL" else each[1:-1].replace("''", "'") for each in re.findall(r"\$\d+ = (NULL|'(?:[^']|'')*')", detail)]
-            statements.append(Statement(session, found[2], None if found[1] == "statement" else values))
+            is_simple = found[1] == "statement"
+            statements.append(Statement(session, found[2], None if is_simple else values, not is_simple and found[1] != "execute <unnamed>"))
 
 
 def capture_push(client: str, name: str) -> Statement:
@@ -120,15 +131,36 @@ def replaced(statement: Statement, words: dict[str, str]) -> Statement:
     def replace(text: Any) -> Any:
         return text and re.sub(rf"\b({'|'.join(words)})\b", lambda found: words[found[0]], text)
 
-    return Statement(statement.session, replace(statement.sql), statement.values and [replace(each) for each in statement.values])
+    return statement._replace(sql=replace(statement.sql), values=statement.values and [replace(each) for each in statement.values])
+
+
+def as_behind_pooler(pop: Statement) -> Statement:
+    """Where Python's runner cannot prepare its pop, it writes the values into the text. The first is a list of one queue."""
+    if "queue_pop" not in pop.sql or not pop.values:
+        return pop
+    queues, *numbers = map(str, pop.values)
+    constants = ["ARRAY[E'" + queues.strip('{"}') + "']", *numbers]
+    return Statement(pop.session, re.sub(r"\$(\d)::[\w\[\]]+", lambda found: constants[int(found[1]) - 1], pop.sql), None)
 
 
 # Counting
 
 
-def send(connection: Any, statement: Statement) -> None:
-    sql, values = statement.sql.encode(), statement.values
-    result = connection.pgconn.exec_(sql) if values is None else connection.pgconn.exec_params(sql, [each and each.encode() for each in values])
+@cache
+def prepared_name(connection: Any, sql: bytes) -> bytes:
+    name = os.urandom(8).hex().encode()
+    connection.pgconn.prepare(name, sql)
+    return name
+
+
+def send(connection: Any, statement: Statement, is_direct: bool = False) -> None:
+    sql, values = statement.sql.encode(), [each and each.encode() for each in statement.values or []]
+    if statement.values is None:
+        result = connection.pgconn.exec_(sql)
+    elif is_direct and statement.is_prepared:
+        result = connection.pgconn.exec_prepared(prepared_name(connection, sql), values)
+    else:
+        result = connection.pgconn.exec_params(sql, values)
     if result.error_message:
         sys.exit(f"SQL failed: {statement}\n{result.error_message.decode()}")
 
@@ -161,20 +193,20 @@ def count_all(pushes: dict[tuple[str, str], Statement], jobs: dict[tuple[str, st
     def push(statement: Statement) -> None:
         send(own, replaced(statement, {"UNIQUE": os.urandom(8).hex()}))
 
-    def job(queue: str, pop: Statement, *others: Statement) -> None:
+    def job(queue: str, is_direct: bool, pop: Statement, *others: Statement) -> None:
         ((message,),) = helper.execute("SELECT queue_push(%s, %s)::text", [queue, doc(1)])
-        send(own, pop)
+        send(own, pop if is_direct else as_behind_pooler(pop), is_direct)
         ((lease,),) = helper.execute("SELECT lease_id::text FROM qlog_leases WHERE queue = %s", [queue])
 
         # The runner's own statements must stay outside the transaction of the handler.
         handlers = {each.session for each in others if "COMMIT" in each.sql}
         for each in others:
-            send(handler if each.session in handlers else own, replaced(each, {"LEASE": lease, "MESSAGE": message}))
+            send(handler if each.session in handlers else own, replaced(each, {"LEASE": lease, "MESSAGE": message}), is_direct)
 
     with ExitStack() as stack:
         own, handler, helper = (stack.enter_context(psycopg.connect(autocommit=True, prepare_threshold=None)) for _ in range(3))
         counts = {key: count([own], partial(push, statement)) for key, statement in pushes.items()}
-        counts |= {key: count([own, handler], partial(job, queue_of(*key), *statements)) for key, statements in jobs.items()}
+        counts |= {key: count([own, handler], partial(job, queue_of(*key), key[0].endswith(DIRECT), *statements)) for key, statements in jobs.items()}
     if psql("SELECT count(*) FROM qlog_leases") != "0":
         sys.exit("The statements of a job have not finished it.")
     return counts
@@ -190,20 +222,54 @@ def case_calls() -> None:
         print("This case is skipped, because valgrind is not installed.")
         return
     psql(f"CREATE EXTENSION qlog_jobs; {TABLES} SELECT queue_create('q')")
-    run("pg_ctl", "restart", "-l", str(SERVER_LOG), "-o",
-        f"-c logging_collector=on -c log_destination=csvlog -c log_directory={WORK} -c log_filename={STATEMENT_LOG.stem} -c log_statement=all")
+    restart_logging()
     pushes = {(name, client): capture_push(client, name) for name in PUSHES for client in CLIENTS}
     pushes |= {(name, "SQL"): statement for name, statement in IN_SQL.items()}
-    jobs = {(name, client): capture_job(client, name, queue_of(name, client)) for name in JOBS for client in CLIENTS}
+    names = [*JOBS, *(name + DIRECT for name in DIRECT_JOBS)]
+    jobs = {(name, client): capture_job(client, name.removesuffix(DIRECT), queue_of(name, client)) for name in names for client in CLIENTS}
     RESULTS["call statements"] = {", ".join(key): sent for key, sent in {**pushes, **jobs}.items()}
 
     restart_counting(valgrind_options=["--dump-before=pgsql_version"])
     counts = count_all(pushes, jobs)
     columns = [*CLIENTS, "SQL"]
     RESULTS["calls"] = {name: {column: counts[name, column] for column in columns if (name, column) in counts} for name, _ in counts}
-    print(f"{'thousands of instructions':30}", *(f"{column:>8}" for column in columns))
+    print(f"{'thousands of instructions':32}", *(f"{column:>8}" for column in columns))
     for name, row in RESULTS["calls"].items():
-        print(f"{name:30}", *(f"{row[column]:8.0f}" if column in row else " " * 8 for column in columns))
+        print(f"{name:32}", *(f"{row[column]:8.0f}" if column in row else " " * 8 for column in columns))
+
+
+def calls_per_job(client: str, load: str) -> dict[str, float]:
+    """Return the pops and the waits of a runner for each job. The first jobs, which fill its slots, do not count."""
+    def wait_for_rows(rows: int) -> None:
+        while int(psql("SELECT count(*) FROM done")) < rows:
+            time.sleep(0.2)
+
+    queue = queue_of(load, client)
+    has_backlog = load == "backlog"
+    psql(f"TRUNCATE done; SELECT queue_create('{queue}')")
+    psql(f"SELECT count(queue_push('{queue}', '1')) FROM generate_series(1, {20000 if has_backlog else 1})")
+    with start_client(client, "jobs in 200 slots", queue) as process:
+        try:
+            wait_for_rows(600 if has_backlog else 1)
+            with logged() as statements:
+                if not has_backlog:
+                    psql(f"SELECT queue_push('{queue}', '1'); SELECT pg_sleep(0.05);" * 100)
+                wait_for_rows(2600 if has_backlog else 101)
+        finally:
+            process.terminate()
+    jobs = sum("INSERT INTO done" in each.sql for each in statements)
+    return {"pops": sum(bool(POP.search(each.sql)) for each in statements) / jobs,
+            "waits": sum("queue_wait" in each.sql for each in statements) / jobs}
+
+
+def case_calls_per_job() -> None:
+    """pops and waits for each job of a runner with 200 slots and 2 connections, with a backlog and without one"""
+    psql(TABLES)
+    restart_logging()
+    for client in CLIENTS:
+        for load in "backlog", "single jobs":
+            counts = RESULTS[f"calls per job, {client}, {load}"] = calls_per_job(client, load)
+            print(f"{client:8} {load:12}", *(f"{count:5.2f} {name}" for name, count in counts.items()))
 
 
 # Rates

@@ -2,6 +2,7 @@
 //
 // calls_node.mjs PUSH PAYLOAD [SECONDS]   pushes once or for so long, and prints the pushes a second.
 // calls_node.mjs JOB QUEUE                runs until SIGTERM. Each handler prints a line, and waits for one.
+// calls_node.mjs JOBS QUEUE               runs until SIGTERM, with many more slots than connections.
 import { once } from 'node:events';
 import pg from 'pg';
 import { Runner, push } from 'qlog-pg';
@@ -36,10 +37,15 @@ function work(name, queue) {
     console.log('started');
     await once(process.stdin, 'data');
     if (name === 'job with a row') await job.db.query('INSERT INTO done VALUES ($1)', [1]);
+    if (name === 'job with a prepared row') await job.db.query({ name: 'row', text: 'INSERT INTO done VALUES ($1)' }, [1]);
     if (name === 'job with a step') await job.step('one', () => 1);
     return 1;
   };
   return new Runner({}, { [queue]: { handler, outcomes: name === 'job with an outcome' } }).run();
 }
 
-await (process.argv[2].startsWith('job') ? work : pushAll)(...process.argv.slice(2));
+function workInManySlots(_name, queue) {
+  return new Runner({}, { [queue]: (job) => job.db.query('INSERT INTO done VALUES (1)') }, { concurrency: 200, poolSize: 2 }).run();
+}
+
+await ({ jobs: workInManySlots, job: work }[process.argv[2].split(' ')[0]] ?? pushAll)(...process.argv.slice(2));

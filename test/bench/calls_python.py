@@ -2,6 +2,7 @@
 
 calls_python.py PUSH PAYLOAD [SECONDS]   pushes once or for so long, and prints the pushes a second.
 calls_python.py JOB QUEUE                runs until SIGTERM. Each handler prints a line, and waits for one.
+calls_python.py JOBS QUEUE               runs until SIGTERM, with many more slots than connections.
 """
 import json
 import sys
@@ -43,6 +44,8 @@ def work(name, queue):
         sys.stdin.readline()
         if name == "job with a row":
             job.db.execute("INSERT INTO done VALUES (%s)", [1])
+        if name == "job with a prepared row":
+            job.db.execute("INSERT INTO done VALUES (%s)", [1], prepare=True)
         if name == "job with a step":
             job.step("one", lambda: 1)
         return 1
@@ -50,4 +53,8 @@ def work(name, queue):
     qlog_pg.Runner("", {queue: qlog_pg.Handler(handler, outcomes=name == "job with an outcome")}).run()
 
 
-(work if sys.argv[1].startswith("job") else push)(*sys.argv[1:])
+def work_in_many_slots(_name, queue):
+    qlog_pg.Runner("", {queue: lambda job: job.db.execute("INSERT INTO done VALUES (1)")}, concurrency=200, pool_size=2).run()
+
+
+{"jobs": work_in_many_slots, "job": work}.get(sys.argv[1].split()[0], push)(*sys.argv[1:])

@@ -5,9 +5,12 @@ const LITERAL = String.raw`E'(?:[^'\\]|''|\\.)*'|'(?:[^']|'')*'`;
 const CAST = String.raw`(?:\s*::\s*[\w.]+)?`;
 const ELEMENT = String.raw`\s*(?:${LITERAL})${CAST}\s*`;
 
+/** The prepared pop of the runner for Node.js has its queues in a parameter, and shows them behind that. */
+const PARAMETER = String.raw`(?:coalesce\(\$\d+,\s*)?`;
+
 /** The comma or parenthesis after the argument proves that pg_stat_activity has not cut it. */
 const ARGUMENT = new RegExp(
-  String.raw`^(?:ARRAY\[((?:${ELEMENT},)*${ELEMENT})\]|(${LITERAL}))${CAST}(\[\])?\s*[,)]`, 'is');
+  String.raw`^${PARAMETER}(?:ARRAY\[((?:${ELEMENT},)*${ELEMENT})\]|(${LITERAL}))${CAST}(\[\])?\s*[,)]`, 'is');
 
 /** `names` is null if the argument is cut off, or is no constant. */
 export interface Call { waits: boolean; names: string[] | null }

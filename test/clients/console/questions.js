@@ -244,13 +244,15 @@ run({
     await fill(queue, 1, 4);
     await sql("SELECT queue_create($1::text), queue_create('empty')", odd('q'));
     const [idle, busy, gone, locker] = await Promise.all(['qlog web-1:77', 'qlog web-1:77', odd('a'), odd('l')].map((application_name) => connect({ application_name })));
-    await idle.query(`CALL queue_wait(queues => ARRAY[E'empty', E'${odd('q')}'']::text[], wait => '1 ms')`);
+    await idle.query(`CALL queue_wait(queues => ARRAY[E'${odd('q')}'']::text[], wait => '1 ms')`);
+    const prepared = await connect({ application_name: 'qlog web-1:77' });
+    await prepared.query("CALL queue_next(coalesce($1, ARRAY[E'empty']::text[]), NULL, wait => '1 ms')", [['empty']]);
     await busy.query("SELECT FROM queue_pop($1::text, 2, lease => '1 h')", [queue]);
     await gone.query("SELECT FROM queue_pop('jobs', lease => '1 h')");
     await sql('SELECT pg_terminate_backend($1, 100000)', gone.processID);
     await locker.query("BEGIN; SELECT FROM qlog_messages WHERE state = 'ready' FOR UPDATE");
     const page = await open('workers', {}, { clock: true, at: await startConsole(['--read-only']) });
-    await shows(panel(page, 'Workers').locator('tbody tr'), containing(odd('a'), 'gone jobs 1 0', '/ qlog web-1:77', `on web-1 empty jobs ${odd('q')} 2 2 `));
+    await shows(panel(page, 'Workers').locator('tbody tr'), containing(odd('a'), 'gone jobs 1 0', '/ qlog web-1:77', `on web-1 empty jobs ${odd('q')} 2 3 `));
     await comesToShow(panel(page, 'Locks').locator('tbody tr'), containing(odd('l'), `jobs The transaction of pid ${locker.processID}`, 'idle in transaction'));
   },
 

@@ -216,7 +216,8 @@ runTests(
     },
 
     async 'separate acks are prepared, but not behind a pooler'() {
-      assert.deepEqual(await namesOfAcks({}), ['qlog_pg_own_0']);
+      const names = await namesOfAcks({});
+      assert(names.length > 0 && names.every((name) => name.startsWith('qlog_pg_')), `${names}`);
       assert.deepEqual(await withPooler({}, namesOfAcks), ['<unnamed>']);
     },
 

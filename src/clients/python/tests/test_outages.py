@@ -18,6 +18,11 @@ from support import PATIENCE, as_admin, sql, until
 HOST, PORT = os.environ["PGHOST"], os.environ.get("PGPORT", "5432")
 
 
+def is_pop(data):
+    """A prepared pop is a message Bind whose first value is an array of names."""
+    return b"queue_pop" in data or (data.startswith(b"B") and b'{"' in data)
+
+
 class Relay:
     """Stands for a host that can fall silent: it then keeps its sockets, and passes nothing on."""
 
@@ -73,7 +78,7 @@ class Relay:
                         with contextlib.suppress(OSError):
                             data = ready.recv(65536)
                             self.popping.discard(ready)
-                            if b"queue_pop" in data:
+                            if is_pop(data):
                                 self.popping.add(self.peers[ready])
                             if self.drops and self.drops in data:
                                 self.drops = doomed.add(self.peers[ready])

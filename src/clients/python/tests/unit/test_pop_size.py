@@ -10,6 +10,7 @@ from qlog_pg.rules.pop_size import (
     Room,
     Throughput,
     answers_lag,
+    has_caught_up,
     plan_pops,
     room_for,
     room_of,
@@ -142,3 +143,12 @@ def test_a_few_pops_stay_apart():
 def test_the_queue_of_a_suspect_is_asked_first():
     (plan,) = plan_pops("abc", 1, dict.fromkeys("abc"), places={}, first="c")
     assert plan.queues == ["c", "a", "b"]
+
+
+def test_only_a_short_pop_after_a_real_wait_has_caught_up():
+    assert has_caught_up(waited=0.01, pop_took=0.001, brought=1, wanted=10)
+    assert not has_caught_up(waited=0.01, pop_took=0.001, brought=10, wanted=10)
+    assert not has_caught_up(waited=0, pop_took=0.001, brought=1, wanted=10)
+
+    # Over a slow network, even a wait that returns at once takes as long as a pop.
+    assert not has_caught_up(waited=0.06, pop_took=0.05, brought=1, wanted=10)

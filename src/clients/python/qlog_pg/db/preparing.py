@@ -1,0 +1,65 @@
+"""Honouring prepare=True on job.db, on which psycopg prepares nothing else.
+
+A prepared statement can fail after a migration, so only a handler that asks for one gets one.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from typing import Any, Iterator
+
+import psycopg
+
+from ..rules.errors import blame_stale_statement, may_be_stale
+from .driver import is_in_pipeline, prepared_keys, statement_key
+
+# With a prepare_threshold of None, psycopg ignores prepare=True. This one is never reached, but it
+# must not stay either, because executemany() prepares its statement at any threshold.
+_ONLY_ON_REQUEST = 1 << 62
+
+# psycopg forgets a statement whose first run has failed, and the session keeps it.
+_FORGOTTEN_MAX = 100
+
+
+class Preparer:
+    """Lets psycopg prepare single statements on a direct connection."""
+
+    def __init__(self) -> None:
+        self._cursors: list[Any] = []  # Tasks or threads of a handler may ask at the same time.
+        self._forgotten = 0
+
+    @contextlib.contextmanager
+    def preparing(self, connection: Any, cursor: Any, query: Any, params: Any) -> Iterator[None]:
+        """Enclose a call of cursor.execute(query, params) that has prepare=True."""
+        # A handler may have set a threshold of its own. And in a pipeline an error comes later,
+        # when nobody could tell that the job is not to blame.
+        has_own_threshold = connection.prepare_threshold not in (None, _ONLY_ON_REQUEST)
+        if has_own_threshold or is_in_pipeline(connection):
+            yield
+            return
+        if connection.qlog_trace.inherited is None:
+            connection.qlog_trace.inherited = set(prepared_keys(connection))
+        self._cursors.append(cursor)
+        connection.prepare_threshold = _ONLY_ON_REQUEST
+        try:
+            yield
+        except psycopg.Error as error:
+            if error.sqlstate and not connection.closed:  # The statement has reached the server.
+                self._note_failure(connection, statement_key(cursor, query, params), error)
+            raise
+        finally:
+            self._cursors.remove(cursor)
+            if not self._cursors:
+                connection.prepare_threshold = None
+
+    def _note_failure(self, connection: Any, key: object, error: psycopg.Error) -> None:
+        trace = connection.qlog_trace
+        if key not in prepared_keys(connection):
+            self._forgotten += 1
+            trace.has_stale_statement |= self._forgotten >= _FORGOTTEN_MAX
+        elif may_be_stale(error):
+            trace.has_stale_statement = True
+
+            # A job that has prepared the statement itself would fail on a new connection too.
+            if key in trace.inherited:
+                trace.stale_error = blame_stale_statement(error)
