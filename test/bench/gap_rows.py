@@ -313,6 +313,7 @@ ROWS: dict[str, Row] = {
     "filter by containment": Row(partial(scan, query=COUNT + " AND payload::jsonb @> jsonb_build_object('number', 77)")),
     "page by visible_at": Row(partial(page, column="visible_at")),
     "page by pushed_at": Row(partial(page, column="pushed_at")),
+    "page by pushed_at, newest first": Row(partial(page, column="pushed_at DESC")),
     **{f"{verb} by {column}": Row(partial(by_value, statement=statement, column=column))
        for verb, statement in (("find", FIND), ("delete", DELETE), ("reschedule", RESCHEDULE)) for column in ("message_id", "partition", "dedup_id")},
     "find by message_id, pushed in bulk": Row(partial(by_value, statement=FIND, column="message_id", singly=False)),

@@ -24,4 +24,16 @@ extern QcQueue *qc_apply_find_queue(QcState *st, uint64_t id);
 /* Attach a copy of `model` to the unsettled entry. Returns QC_FULL if recovery runs out of memory. */
 extern QcStatus qc_apply_add_item(QcState *st, const QcApply *apply, const QcUnsettledItem *model, QcError *err);
 
+/* Note the time of an append, and whether the times of the queue still ascend. */
+static inline void
+qc_apply_note_push(const QcApply *apply, QcQueue *queue, QcPartition *partition)
+{
+	/* A replay does not unpack the messages, so it cannot tell whether they were imported. */
+	if (apply->recovering)
+		queue->ascends_from = 0;
+	else if (queue->ascends_from == 0 || apply->created_at < queue->last_push)
+		queue->ascends_from = apply->seq;
+	queue->last_push = partition->last_push = apply->created_at;
+}
+
 #endif							/* QC_APPLY_COMMON_H */

@@ -63,6 +63,7 @@ delayed_copy_slice(QlogDelayedWalk *walk)
 	QcSideItem *items[QLOG_DELAYED_SLICE];
 	uint64		first = walk->next;
 	uint64		end = walk->end = side == NULL ? 0 : Min(walk->end, side->next);
+	uint32		most = walk->most != 0 ? Min(walk->most, lengthof(items)) : lengthof(items);
 	uint32		n = 0;
 
 	qc_assert_locked(qlog_state);
@@ -76,11 +77,11 @@ delayed_copy_slice(QlogDelayedWalk *walk)
 		items[0]->target == walk->target)
 		walk->place = (QcDelayPlace) {side->id, first};
 	if (side != NULL && walk->backward)
-		n = qc_delay_slice_back(qlog_state, side, walk->target, &walk->place, &walk->end, items, lengthof(items));
+		n = qc_delay_slice_back(qlog_state, side, walk->target, &walk->place, &walk->end, items, most);
 	else if (side != NULL && walk->target != 0)
-		n = qc_delay_slice_of(qlog_state, walk->target, &walk->place, &walk->next, items, lengthof(items));
+		n = qc_delay_slice_of(qlog_state, walk->target, &walk->place, &walk->next, items, most);
 	else if (side != NULL)
-		n = qc_side_slice(qlog_state, side, &walk->next, items, lengthof(items));
+		n = qc_side_slice(qlog_state, side, &walk->next, items, most);
 	for (uint32 i = 0; i < n; i++)
 	{
 		/* A slice always ascends, because a record can be read only forward. */

@@ -36,6 +36,7 @@ typedef struct QlogDelayedWalk
 	bool		backward;		/* the slices come newest first, and `end` falls */
 	int64		due_from;		/* only messages that are due from here to there */
 	int64		due_to;
+	uint32		most;			/* messages that the next slice looks at; 0 for a whole one */
 	QcRef		hint;			/* into the memory index */
 	uint32		n;
 	QlogDelayed messages[QLOG_DELAYED_SLICE];

@@ -519,6 +519,61 @@ notes_start_of_last(const QlogNotes *notes, const QlogNotedGroup *noted, const Q
 	return flight->position;
 }
 
+/* Leave the positions that are not visible yet to the end of the scan. The caller holds the state lock. */
+static void
+notes_end_at_stable(const QcPartition *partition, QlogStretch *stretch)
+{
+	if (stretch->end <= partition->stable)
+		return;
+	stretch->late_at = Max(stretch->at, partition->stable);
+	stretch->late_end = Min(stretch->end, partition->next);
+	stretch->end = partition->stable;
+}
+
+/* The caller holds the state lock. */
+static void
+notes_survey_partition(const QlogNotes *notes, const QcPartition *partition, QlogStretch *stretch, QlogSurvey *survey)
+{
+	uint64		first = UINT64_MAX;
+
+	notes_end_at_stable(partition, stretch);
+	for (uint32 g = 0; g < notes->ngroups; g++)
+	{
+		GroupPlace	place;
+
+		notes_place_group(notes, &notes->groups[g], partition, stretch->at, &place);
+		survey->undelivered = Min(survey->undelivered, place.fetch);
+		first = Min(first, place.flight != NULL ? place.flight->position : place.fetch);
+		if (place.flight != NULL)
+			survey->flights_end = Max(survey->flights_end, QC_AT(qlog_state, QcFlight, place.progress.cursor->flights.tail)->position + 1);
+	}
+	if (survey->undelivered >= stretch->end)
+		stretch->end = Min(stretch->end, survey->flights_end);
+	stretch->at = Min(first, stretch->end);
+}
+
+void
+qlog_notes_survey(const QlogNotes *notes, QlogStretch *stretch, QlogSurvey *survey)
+{
+	const QcPartition *partition;
+	uint64		ascends_from;
+
+	qlog_lock_state_shared();
+	partition = qlog_rouse_id(stretch->partition);
+	ascends_from = partition == NULL ? 0 : QC_AT(qlog_state, QcQueue, partition->queue)->ascends_from;
+	*survey = (QlogSurvey) {.seq = qlog_state->seq, .ascends_from = ascends_from != 0 ? ascends_from : UINT64_MAX, .undelivered = UINT64_MAX};
+	if (partition != NULL && stretch->side == QC_SIDE_NONE)
+		notes_survey_partition(notes, partition, stretch, survey);
+	else if (partition != NULL && partition->items.head != 0)
+	{
+		stretch->at = Max(stretch->at, QC_AT(qlog_state, QcSideItem, partition->items.head)->position);
+		stretch->end = Min(stretch->end, QC_AT(qlog_state, QcSideItem, partition->items.tail)->position + 1);
+	}
+	else
+		stretch->end = 0;
+	qlog_unlock_state();
+}
+
 /*
  * Note up to `steps` messages for each group. The groups advance together, so that a record is read only once. The
  * caller holds the state lock.
@@ -532,12 +587,7 @@ notes_walk_partition(QlogNotes *notes, QcPartition *partition, QlogStretch *stre
 	uint64		from = stretch->at;
 	uint64		end;
 
-	if (stretch->end > partition->stable)
-	{
-		stretch->late_at = Max(stretch->at, partition->stable);
-		stretch->late_end = Min(stretch->end, partition->next);
-		stretch->end = partition->stable;
-	}
+	notes_end_at_stable(partition, stretch);
 	end = stretch->end;
 	if (stretch->backward && from < end)
 	{
@@ -547,7 +597,11 @@ notes_walk_partition(QlogNotes *notes, QcPartition *partition, QlogStretch *stre
 		steps *= notes->ngroups;
 	}
 	for (uint32 g = 0; g < notes->ngroups; g++)
+	{
 		notes_place_group(notes, &notes->groups[g], partition, from, &places[g]);
+		if (stretch->only_timed)
+			places[g].fetch = UINT64_MAX;
+	}
 	for (; steps > 0; steps--)
 	{
 		uint64		p = end;
@@ -574,7 +628,7 @@ notes_walk_partition(QlogNotes *notes, QcPartition *partition, QlogStretch *stre
 				place->fetch = qc_skip_aborted(qlog_state, partition, p + 1);
 			else
 				place->flight = qlog_progress_flight(&place->progress, flight->of_cursor.next);
-			if (notes_want(notes, note->holder.state))
+			if (notes_want(notes, note->holder.state) && !(stretch->only_timed && note->holder.visible_at == QLOG_SINCE_PUSH))
 				qlog_locate(partition, p, note->holder.attempt, &hint, &notes->locs[notes->n - 1]);
 			else
 				notes->n--;
@@ -585,7 +639,7 @@ notes_walk_partition(QlogNotes *notes, QcPartition *partition, QlogStretch *stre
 void
 qlog_notes_partition(QlogNotes *notes, QlogStretch *stretch)
 {
-	uint32		steps = (uint32) Min(Max(QC_WALK_SLICE / notes->ngroups, 1), stretch->end - stretch->at);
+	uint32		steps = (uint32) Min(stretch->most != 0 ? stretch->most : Max(QC_WALK_SLICE / notes->ngroups, 1), stretch->end - stretch->at);
 	uint32		before = notes->n;
 	QcPartition *partition;
 	uint64		seq;

@@ -64,11 +64,22 @@ typedef struct QlogStretch
 	uint64		at;
 	uint64		end;
 	bool		backward;		/* the slices are taken from the end, though each of them ascends */
+	bool		only_timed;		/* only flights with a visible_at of their own are wanted */
+	uint32		most;			/* messages in the next slice; 0 for a whole one */
 	uint8		side;			/* QC_SIDE_* */
 	const QlogNotedGroup *group;	/* of dead letters */
 	uint64		late_at;		/* out: the positions [late_at, late_end) were not visible yet */
 	uint64		late_end;
 } QlogStretch;
+
+/* What the state says about a stretch, in one hold of its lock. */
+typedef struct QlogSurvey
+{
+	uint64		seq;			/* of the newest entry */
+	uint64		ascends_from;	/* as in QcQueue, but UINT64_MAX if there is no such entry */
+	uint64		undelivered;	/* the first wanted message without a flight, or UINT64_MAX */
+	uint64		flights_end;	/* no wanted flight lies here or above */
+} QlogSurvey;
 
 /* Set the groups: those that this transaction sees and that are wanted. */
 extern void qlog_notes_groups(QlogNotes *notes, const QlogChoice *wanted);
@@ -93,6 +104,9 @@ extern bool qlog_notes_describe(const QlogNotes *notes, QlogStretch *stretch);
 
 /* Return about how many messages are wanted, or more. */
 extern uint64 qlog_notes_estimate(const QlogNotes *notes);
+
+/* Narrow a stretch of a partition or of the delayed messages to its first and last wanted positions, and describe it. */
+extern void qlog_notes_survey(const QlogNotes *notes, QlogStretch *stretch, QlogSurvey *survey);
 
 /* Note messages of a partition or dead letters, and shorten the stretch. Its end drops to the partition's stable one. */
 extern void qlog_notes_partition(QlogNotes *notes, QlogStretch *stretch);

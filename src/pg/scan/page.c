@@ -101,6 +101,12 @@ qlog_page_has(const QlogPage *page, QlogKey key)
 	return !page_is_below(key, page->first) && !page_is_below(page->last, key);
 }
 
+bool
+qlog_page_is_bounded(const QlogPage *page)
+{
+	return page_is_below(lowest, page->first) || page_is_below(page->last, highest);
+}
+
 void
 qlog_page_values(const QlogPage *page, int64 *low, int64 *high)
 {

@@ -104,6 +104,10 @@ page_find_bound(const Var *column, Oid family, Node *clause, Node **value)
 	/* The family of a time also compares it with dates, which depend on the time zone. */
 	if (contain_var_clause(*value) || (column->vartype != INT8OID && getBaseType(exprType(*value)) != column->vartype))
 		return InvalidStrategy;
+
+	/* Later columns of the rows may decide, so there an equal value is within the bound. */
+	if (IsA(clause, RowCompareExpr) && strategy != InvalidStrategy)
+		return strategy < BTEqualStrategyNumber ? BTLessEqualStrategyNumber : BTGreaterEqualStrategyNumber;
 	return strategy;
 }
 
@@ -215,7 +219,21 @@ page_evaluate_count(ForeignScanState *node, ExprState *expression, int64 if_null
 	return null ? if_null : DatumGetInt64(value);
 }
 
-/* Each bound includes its value. The conditions of the scan have the last word. */
+/* Return the last key within a bound. All messages of one commit have the same time, so it pays to leave them out. */
+static QlogKey
+page_key_within(const QlogPage *page, QlogKey key, int strategy)
+{
+	/* The highest key stands for several times. */
+	if (page->order < QLOG_BY_TIME || key.low == 0 || key.low == PG_UINT64_MAX)
+		return key;
+	if (strategy == BTLessStrategyNumber)
+		key.low--;
+	else if (strategy == BTGreaterStrategyNumber)
+		key.low++;
+	return key;
+}
+
+/* A bound may include its value. The conditions of the scan have the last word. */
 QlogPage *
 qlog_table_page_begin(ForeignScanState *node, const List *plan, const List *values)
 {
@@ -236,6 +254,9 @@ qlog_table_page_begin(ForeignScanState *node, const List *plan, const List *valu
 		bool		null;
 		Datum		value = ExecEvalExpr(expression, node->ss.ps.ps_ExprContext, &null);
 		QlogKey		key = null ? qlog_key_of_value(0) : page_key_of_datum(getBaseType(exprType((Node *) expression->expr)), value);
+
+		if (!null)
+			key = page_key_within(page, key, list_nth_int(plan, i));
 
 		/* No row meets a comparison with NULL, so the range becomes empty. */
 		if (null || list_nth_int(plan, i) >= BTEqualStrategyNumber)

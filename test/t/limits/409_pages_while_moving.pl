@@ -51,6 +51,8 @@ is(page_while_moving('b', 'place desc', 2000, "$all and places = array(select un
 is(page_while_moving('c', 'position desc', 2000, $all), 't', 'all rows by position');
 is(page_while_moving('d', 'message_id', 900, 'payloads = array(select generate_series(1, 900))'), 't', 'the oldest messages');
 is(page_while_moving('e', 'message_id desc', 900, 'payloads = array(select generate_series(1800, 901, -1))'), 't', 'the newest, without later pushes');
+is(page_while_moving('f', 'pushed_at desc', 2000, $all), 't', 'all rows by pushed_at');
+is(page_while_moving('g', 'visible_at', 2000, $all), 't', 'and by visible_at');
 
 my $newest = "select string_agg(payload::text, ' ') from (select payload from qlog_messages where queue = 'seen' order by %s desc limit 2) m";
 $node->sql("select count(queue_push('seen', to_json(n))) from generate_series(1, 300) n");

@@ -5,67 +5,16 @@ use strict;
 use warnings;
 
 use PostgreSQL::Test::Utils;
+use QlogClock qw(set_clock start_shifted);
 use QlogNode;
 use Test::More;
 use Time::HiRes qw(usleep);
-
-my $tmp = $PostgreSQL::Test::Utils::tmp_check;
-my $offset = "$tmp/offset";
-
-sub set_clock
-{
-	my ($seconds) = @_;
-
-	open(my $fh, '>', "$offset.new") or die $!;
-	print $fh $seconds;
-	close $fh;
-	rename "$offset.new", $offset or die $!;
-	return;
-}
-
-# The wall clock of the server is off by the number of seconds in the file.
-open(my $fh, '>', "$tmp/shift.c") or die $!;
-print $fh <<"END";
-#define _GNU_SOURCE
-#include <dlfcn.h>
-#include <stdio.h>
-#include <sys/time.h>
-
-int
-gettimeofday(struct timeval *restrict tv, void *restrict zone)
-{
-	static int (*real)(struct timeval *, void *);
-	FILE *file = fopen("$offset", "r");
-	long offset = 0;
-	int rc;
-
-	if (real == NULL)
-		real = (int (*)(struct timeval *, void *)) dlsym(RTLD_NEXT, "gettimeofday");
-	if (file != NULL)
-	{
-		if (fscanf(file, "%ld", &offset) != 1)
-			offset = 0;
-		fclose(file);
-	}
-	rc = real(tv, zone);
-	tv->tv_sec += offset;
-	return rc;
-}
-END
-close $fh;
-system_or_bail($ENV{CC} || 'cc', '-shared', '-fPIC', '-O1', '-o', "$tmp/shift.so", "$tmp/shift.c", '-ldl');
-set_clock(0);
 
 my $node = QlogNode->new('main');
 $node->init;
 $node->append_conf('postgresql.conf', "$_\n") foreach "qlog.retention_naptime = '200ms'", "qlog.segment_size = '1MB'", 'autovacuum = off';
 
-sub start
-{
-	local $ENV{LD_PRELOAD} = "$tmp/shift.so";
-	$node->start;
-	return;
-}
+sub start { return start_shifted($node) }
 
 start();
 $node->sql('create extension qlog');
