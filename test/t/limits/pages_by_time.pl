@@ -118,7 +118,18 @@ $_->close foreach $first, $second;
 
 check_after('an import from the future', q{select import_at(now() + '1 day')});
 check_after('an import from the past', q{select import_at(now() - interval '1 day'), import_at('epoch')});
+
+# In a queue without any other history, the step back is all that breaks the order.
+my $push_stepped = q{select count(queue_push('stepped', to_json(n))) from generate_series(1, 100) n;};
+$node->sql($push_stepped x 5);
 set_clock(-3600);
+$node->sql($push_stepped x 5);
+foreach my $order ('pushed_at', 'pushed_at desc', 'visible_at', 'visible_at desc')
+{
+	my $page = "select pushed_at from %s where queue = 'stepped' order by $order limit 50";
+
+	is($node->sql(sprintf $page, 'qlog_messages'), $node->sql(sprintf $page, '(table qlog_messages offset 0) m'), "one step back, by $order");
+}
 check_after('a clock that was set back', 'select');
 set_clock(0);
 check_after('imports in no order', q{select count(import_at(now() - random() * interval '2 h')) from generate_series(1, 100)});
