@@ -87,6 +87,24 @@ def drain(side: Side, size: int, n: int, batch: int, columns: str = "payload::te
     return work
 
 
+def ack_elsewhere(side: Side, size: int) -> Work:
+    """Ten other connections take turns to acknowledge the messages of a lease, as those of a runner do."""
+    import psycopg
+
+    side.fill(scaled(2000), size)
+    ack = side.pick("SELECT queue_ack(%s::bigint, ARRAY[%s::uuid])", "DELETE FROM jobs WHERE id IN (%s, %s)")
+    others = [psycopg.connect(autocommit=True, user="app") for _ in range(10)]
+
+    def work() -> int:
+        done = 0
+        while rows := side.pop(50):
+            done += sum(others[i % len(others)].execute(ack, row[:2], prepare=True).rowcount for i, row in enumerate(rows))
+        for other in others:
+            other.close()
+        return done
+    return work
+
+
 def retry(side: Side) -> Work:
     """The first retry comes at once."""
     side.fill(scaled(1000))
@@ -294,6 +312,7 @@ ROWS: dict[str, Row] = {
     **{f"pop {what}, {name}": Row(partial(drain, size=size, n=n, batch=min(100, 2 * 10**6 // size), columns=columns))
        for what, columns in (("payloads", "payload::text"), ("a field", "payload->>'number'")) for name, (size, n) in SIZES.items()},
     "pop and ack singly": Row(partial(drain, size=300, n=1000, batch=1)),
+    "pop, and ack elsewhere, 7 kB": Row(partial(ack_elsewhere, size=7000)),
     "pop, nack, pop and ack": Row(retry),
     "pop and update a row": Row(pop_and_update),
     "each: ack": Row(partial(answer_each, ours=f"queue_ack({ONE_ID})", theirs="DELETE FROM jobs")),
