@@ -12,6 +12,7 @@
 #include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
 #include "core/delivery/standing.h"
+#include "core/delivery/unseen.h"
 #include "core/delivery/volume.h"
 #include "core/state/range.h"
 #include "core/state/steps.h"
@@ -123,6 +124,7 @@ void
 qc_partition_advance(QcState *st, QcPending *settled)
 {
 	QcPartition *partition = QC_AT(st, QcPartition, settled->partition);
+	uint64_t	stable = partition->stable;
 	QcRef		ref;
 
 	qc_assert_exclusive(st);
@@ -155,16 +157,21 @@ qc_partition_advance(QcState *st, QcPending *settled)
 	for (QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL;
 		 cursor = QC_AT(st, QcCursor, cursor->next))
 	{
+		QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
 		uint64_t	fetch = cursor->fetch;
+		bool		keeps_watch;
 
 		if (fetch == QC_UNSET)
 			continue;
 		cursor->fetch = qc_skip_aborted(st, partition, cursor->fetch);
 		if (cursor->fetch != fetch)
 			qc_dirty_cursor(st, cursor);
+		keeps_watch = group->is_watched && cursor->fetch == fetch && qc_unseen_keeps_watch(st, cursor, stable);
 
 		/* The new messages may be a reason to get past a lock. */
 		cursor->stopped = 0;
 		qc_cursor_refresh(st, cursor);
+		if (keeps_watch)
+			group->is_watched = 1;
 	}
 }

@@ -18,6 +18,19 @@ typedef enum QcVerdict
 	QC_VERDICT_IN_DOUBT			/* counts as unseen */
 } QcVerdict;
 
+#define QC_UNSEEN_WALKS 16
+
+/* How far a snapshot has come in a group's ready list without seeing a message (core/delivery/unseen.h). */
+typedef struct QcUnseenWalk
+{
+	uint64_t	queue;			/* the ids of the queue and the group */
+	uint64_t	group;
+	uint32_t	watch;			/* QcState.watches */
+	QcRef		first;			/* the cursor at which it began, or 0 if there is no walk */
+	QcRef		next;			/* the cursor at which it goes on */
+	bool		is_complete;
+} QcUnseenWalk;
+
 /* One snapshot, and what the choices of a pop have met with it. */
 typedef struct QcSight
 {
@@ -26,6 +39,7 @@ typedef struct QcSight
 	QcVerdict	(*judge_place) (void *context, uint64_t partition, uint64_t position);	/* for its reschedules */
 	void	   *context;
 	bool		takes_unseen;	/* a miss is only noted */
+	QcUnseenWalk *walks;		/* QC_UNSEEN_WALKS; NULL while an entry that it may see is unsettled */
 
 	/* Out. The caller clears them. */
 	bool		has_missed;

@@ -44,11 +44,14 @@ extern QlogMvcc *qlog_mvcc_of_transaction(void);
 /* Judge a settled entry. */
 extern QlogSight qlog_mvcc_sight(QlogMvcc *snapshot, uint64 seq);
 
-/* Read the rings, so that the next three functions have little left to do. They need the state lock, and do not allocate. */
+/* Read the rings, so that the next four functions have little left to do. They need the state lock, and do not allocate. */
 extern void qlog_mvcc_prepare_verdicts(QlogMvcc *snapshot);
 
 /* Return QcSight.all_seen, for this hold of the lock. */
 extern uint64 qlog_mvcc_all_seen(const QlogMvcc *snapshot);
+
+/* Return QcSight.walks. Only the snapshot of a transaction has any. */
+extern QcUnseenWalk *qlog_mvcc_walks(const QlogMvcc *snapshot);
 
 /* QcSight.judge and QcSight.judge_place, for the QlogMvcc at context. */
 extern QcVerdict qlog_mvcc_verdict(void *context, uint64_t seq);
