@@ -227,8 +227,8 @@ read_load_record(QcReadCache *cache, const QcLocation *location, uint64_t partit
 	return QC_OK;
 }
 
-static bool
-read_is_cached(const QcReadCache *cache, const QcLocation *location)
+bool
+qc_read_is_cached(const QcReadCache *cache, const QcLocation *location)
 {
 	return cache->file == location->file && cache->log == location->log && cache->position == location->position &&
 		cache->first == location->first && cache->count == location->count;
@@ -281,7 +281,7 @@ read_places(QcReadCache *cache)
 uint32_t
 qc_read_skip_to_id(QcReadCache *cache, const QcLocation *location, const uint8_t id[QC_ID_SIZE], uint32_t from)
 {
-	const FramePlace *places = read_is_cached(cache, location) ? read_places(cache) : NULL;
+	const FramePlace *places = qc_read_is_cached(cache, location) ? read_places(cache) : NULL;
 	uint32_t	chain;
 	uint32_t	at;
 
@@ -320,7 +320,7 @@ qc_read_message(QcReadCache *cache, const QcLocation *location, uint64_t partiti
 	qc_assert(cache->at <= cache->count);
 	if (position < location->first || position - location->first >= location->count)
 		return qc_error_set(err, QC_INVALID, "record does not hold the position");
-	if (!read_is_cached(cache, location) || cache->partition != partition)
+	if (!qc_read_is_cached(cache, location) || cache->partition != partition)
 		status = read_load_record(cache, location, partition, err);
 	if (status != QC_OK)
 		return status;

@@ -31,7 +31,7 @@ typedef struct QcReadIndex
 	size_t		cap;
 } QcReadIndex;
 
-/* A reader's private cache: the last record, a few file indexes, and scratch buffers. */
+/* A reader's private cache: the last record, a few file indexes, and scratch buffers. pg/message/kept_records.c exchanges the record. */
 typedef struct QcReadCache
 {
 	QcFiles    *files;
@@ -86,6 +86,9 @@ extern void qc_read_end(QcReadCache *cache);
 
 /* Drop all cached data of a file that was rewritten or deleted. File 0 means the whole log. */
 extern void qc_read_forget(QcReadCache *cache, uint64_t log, uint64_t file);
+
+/* Is the record at `location` the cached one? */
+extern bool qc_read_is_cached(const QcReadCache *cache, const QcLocation *location);
 
 /*
  * Read the message at a position of the partition from the record at `location`. The pointers in

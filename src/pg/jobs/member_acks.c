@@ -60,6 +60,8 @@ member_read(const QlogDone *range, uint64 position)
 
 	if (!member_locate(range, position, &found))
 		return NULL;
+	if (range->count == 1)
+		qlog_fetch_prepare_single(&found.loc);
 	if (qlog_fetch_try(&found.loc, &message, &created_at, &err) != QC_OK)
 	{
 		/* A damaged message must not keep its worker from finishing it. */

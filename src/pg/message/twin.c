@@ -57,6 +57,7 @@ twin_read(QlogCopy *copy)
 	QcStatus	status;
 
 	qlog_write(qlog_newest_seq());
+	qlog_fetch_prepare_single(&copy->loc);
 	status = qlog_fetch_try(&copy->loc, &message, &created_at, &err);
 	if (status == QC_OK)
 		qlog_copy_describe(copy, &message);
