@@ -21,6 +21,7 @@ import crowds
 import dumps
 import footprint
 import gaps
+import growth
 import handlers
 import holds
 import job_types
@@ -59,7 +60,8 @@ OPTIONAL = [scaling.case_report, costs.case_costs, holds.case_holds, neighbours.
             brokers.case_brokers, producers.case_producers, dumps.case_dumps,
             start.case_start_partitions, start.case_start_logs, crowds.case_crowds, workers.case_worker_memory,
             waiting.case_waiting, footprint.case_footprint, light_load.case_light_load, steady_shapes.case_million_keys, cold.case_cold_backlog,
-            retention.case_retention, console.case_console, outcomes.case_job_status, outcomes.case_job_growth, outcomes.case_worker_expiry, gaps.case_gaps]
+            retention.case_retention, console.case_console, outcomes.case_job_status, outcomes.case_job_growth, outcomes.case_worker_expiry, gaps.case_gaps,
+            growth.case_growth]
 CASES: dict[str, Callable[[], None]] = {case.__name__.removeprefix("case_"): case for case in DEFAULT + OPTIONAL}
 
 
