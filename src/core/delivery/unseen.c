@@ -26,7 +26,10 @@ qc_unseen_note(QcState *st, QcUnseenWalk *walk, QcGroup *group, QcRef first, uin
 	if (walk->first == 0 && passed < LONG_WALK)
 		return;
 
-	/* The count tells this watch from earlier ones. The walks over other groups must begin again too. */
+	/*
+	 * The count tells this watch from earlier ones. The walks over other groups must begin again
+	 * too.
+	 */
 	if (!group->is_watched)
 		st->watches++;
 	group->is_watched = 1;

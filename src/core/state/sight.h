@@ -39,7 +39,7 @@ typedef struct QcSight
 	QcVerdict	(*judge_place) (void *context, uint64_t partition, uint64_t position);	/* for its reschedules */
 	void	   *context;
 	bool		takes_unseen;	/* a miss is only noted */
-	QcUnseenWalk *walks;		/* QC_UNSEEN_WALKS; NULL while an entry that it may see is unsettled */
+	QcUnseenWalk *walks;		/* QC_UNSEEN_WALKS; NULL while its verdicts may change */
 
 	/* Out. The caller clears them. */
 	bool		has_missed;

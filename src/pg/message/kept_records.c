@@ -50,7 +50,7 @@ static Size kept_bytes;
 static uint32 unpacked[SLOTS];
 
 static uint64
-kept_hash(uint64 log, uint64 file, uint64 position)
+kept_hash_place(uint64 log, uint64 file, uint64 position)
 {
 	return qc_hash_id(qc_hash_id(qc_hash_id(log) + file) + position);
 }
@@ -107,7 +107,7 @@ kept_is_at(const Kept *spare, const QcLocation *location)
 static void
 kept_exchange(QcReadCache *cache, Kept *spare)
 {
-	uint64		hash = kept_hash(cache->log, cache->file, cache->position);
+	uint64		hash = kept_hash_place(cache->log, cache->file, cache->position);
 	bool		has_room = kept_has_room(cache);
 
 	EXCHANGE(record);
@@ -147,7 +147,7 @@ qlog_kept_recall(QcReadCache *cache, const QcLocation *location)
 
 	if (location->count < MESSAGES_MIN || qc_read_is_cached(cache, location))
 		return false;
-	hash = kept_hash(location->log, location->file, location->position);
+	hash = kept_hash_place(location->log, location->file, location->position);
 	if (kept_is_at(kept[hash % SLOTS], location))
 	{
 		kept_exchange(cache, kept_take(hash));

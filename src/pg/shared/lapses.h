@@ -34,7 +34,7 @@ typedef enum QlogLapseKind
 typedef enum QlogLapseChain
 {
 	QLOG_LAPSES_BY_PLACE,		/* every run */
-	QLOG_LAPSES_BY_LEASE,		/* first runs, and for each partition the runs that were given back */
+	QLOG_LAPSES_BY_LEASE,		/* first runs, and those given back in a partition */
 	QLOG_LAPSE_CHAIN_KINDS
 } QlogLapseChain;
 
@@ -73,7 +73,7 @@ typedef struct QlogLapses
 {
 	uint64		count;			/* of the runs that were ever added */
 	QlogLapse	ring[QLOG_LAPSES];
-	uint64		newest[QLOG_LAPSE_CHAIN_KINDS][QLOG_LAPSE_CHAINS];	/* the number of each chain's head */
+	uint64		newest[QLOG_LAPSE_CHAIN_KINDS][QLOG_LAPSE_CHAINS];	/* each chain's head */
 } QlogLapses;
 
 /* A lease that the ring knows, or has known. */
