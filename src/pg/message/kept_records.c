@@ -2,7 +2,7 @@
  * kept_records.c
  *		Exchanging records with the read cache (kept_records.h).
  *
- * The records are filed by a hash of their places. Two with the same slot displace each other.
+ * A record is filed by a hash of its place, in one of two slots. If both are taken, it displaces another record.
  */
 #include "pg/message/kept_records.h"
 
@@ -63,11 +63,11 @@ kept_size(const Kept *spare)
 
 /* Empty a slot, and return its record, which may be NULL. */
 static Kept *
-kept_take(uint64 hash)
+kept_take(uint32 slot)
 {
-	Kept	   *spare = kept[hash % SLOTS];
+	Kept	   *spare = kept[slot];
 
-	kept[hash % SLOTS] = NULL;
+	kept[slot] = NULL;
 	if (spare != NULL)
 		kept_bytes -= kept_size(spare);
 	return spare;
@@ -107,7 +107,7 @@ kept_is_at(const Kept *spare, const QcLocation *location)
 static void
 kept_exchange(QcReadCache *cache, Kept *spare)
 {
-	uint64		hash = kept_hash_place(cache->log, cache->file, cache->position);
+	uint32		slot = kept_hash_place(cache->log, cache->file, cache->position) % SLOTS;
 	bool		has_room = kept_has_room(cache);
 
 	EXCHANGE(record);
@@ -134,8 +134,10 @@ kept_exchange(QcReadCache *cache, Kept *spare)
 		kept_free(spare);
 		return;
 	}
-	kept_free(kept_take(hash));
-	kept[hash % SLOTS] = spare;
+	if (kept[slot] != NULL)
+		slot ^= 1;
+	kept_free(kept_take(slot));
+	kept[slot] = spare;
 	kept_bytes += kept_size(spare);
 }
 
@@ -143,14 +145,16 @@ bool
 qlog_kept_recall(QcReadCache *cache, const QcLocation *location)
 {
 	uint64		hash;
+	uint32		slot;
 	bool		is_wanted_again;
 
 	if (location->count < MESSAGES_MIN || qc_read_is_cached(cache, location))
 		return false;
 	hash = kept_hash_place(location->log, location->file, location->position);
-	if (kept_is_at(kept[hash % SLOTS], location))
+	slot = kept_is_at(kept[hash % SLOTS], location) ? hash % SLOTS : (hash % SLOTS) ^ 1;
+	if (kept_is_at(kept[slot], location))
 	{
-		kept_exchange(cache, kept_take(hash));
+		kept_exchange(cache, kept_take(slot));
 		return false;
 	}
 	is_wanted_again = unpacked[hash % SLOTS] == (uint32) (hash >> 32);

@@ -13,6 +13,7 @@
 
 #define SLOTS 32768
 
+/* The last message that was noted here. */
 typedef struct Slot
 {
 	pg_atomic_uint64 version;	/* odd while a process writes the message */
