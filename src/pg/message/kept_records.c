@@ -38,7 +38,7 @@ typedef struct Kept
 
 #define EXCHANGE(field) \
 	do { \
-		typeof(spare->field) own = cache->field; \
+		__typeof__(spare->field) own = cache->field; \
 		cache->field = spare->field; \
 		spare->field = own; \
 	} while (0)
