@@ -449,6 +449,7 @@ qc_purge_queue(QcState *st, QcQueue *queue, QcPurgeKept kept)
 	{
 		/* Start rules stay, since they place a group among the surviving messages. */
 		group->ready.head = group->ready.tail = group->nretrying = 0;
+		group->is_watched = 0;
 		group->backlogs.head = group->backlogs.tail = 0;
 		group->nready = group->noffered = group->unscanned = 0;
 		group->nwaiting = group->ndormant;
