@@ -37,6 +37,21 @@ SET ROLE regress_pusher;
 SELECT flow_push(:'f', 'own', '2');
 ROLLBACK;
 
+-- Each level of a transaction can add members, and takes back only its own.
+BEGIN;
+SELECT flow_push(:'f', 'own', '1') IS NOT NULL;
+SAVEPOINT kept;
+SELECT flow_push(:'f', 'own', '2') IS NOT NULL;
+SAVEPOINT undone;
+SELECT count(*) FROM flow_push_batch(:'f', 'own', '{3,4}');
+ROLLBACK TO undone;
+SELECT flow_push(:'f', 'own', '5') IS NOT NULL;
+RELEASE kept;
+SAVEPOINT next;
+SELECT flow_push(:'f', 'own', '6') IS NOT NULL;
+SELECT string_agg(payload::text, ' ' ORDER BY message_id) FROM flow_members(:'f') JOIN qlog_messages USING (queue, message_id) WHERE queue = 'own';
+ROLLBACK;
+
 -- One member opens the view neither for another queue, nor for one to which the role may only pop.
 SELECT queue_id AS payments FROM job_queues WHERE queue = 'payments' \gset
 SET ROLE regress_worker;

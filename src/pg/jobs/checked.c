@@ -131,7 +131,9 @@ qlog_jobs_begin_adding(PG_FUNCTION_ARGS)
 		PG_RETURN_VOID();
 	(void) qlog_jobs_call("check_adding", 1, &type, fcinfo->args);
 	(void) qlog_jobs_call("keep_flow_open", 1, &type, fcinfo->args);
-	last_adder.xid = GetCurrentFullTransactionIdIfAny();
+
+	/* If an outer level of the transaction had the lock already, this level has no id yet. */
+	last_adder.xid = GetCurrentFullTransactionId();
 	last_adder.role = GetUserId();
 	last_adder.flow = *PG_GETARG_UUID_P(0);
 	PG_RETURN_VOID();
