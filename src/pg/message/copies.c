@@ -14,6 +14,7 @@
 #include "pg/message/search.h"
 #include "pg/message/ttl.h"
 #include "pg/shared/shmem.h"
+#include "pg/shared/wall_offset.h"
 #include "pg/xact/xact_leases.h"
 
 #include "core/delivery/attempt.h"
@@ -201,7 +202,7 @@ copies_add_holder(QlogCopy *copy, const QcPartition *partition, const QcSideItem
 	 */
 	if (flight == NULL && (copy->arrival < QLOG_BEHIND || copy->loc.position < progress.fetch))
 		return;
-	qlog_holder_describe(holder, id, flight, flight != NULL && flight->lease != 0 ? qlog_now() - qlog_monotonic() : 0);
+	qlog_holder_describe(holder, id, flight, flight != NULL && flight->lease != 0 ? qlog_wall_offset() : 0);
 	copy->delivered |= flight != NULL;
 	if (progress.by_time)
 		holder->not_before = progress.time;

@@ -13,6 +13,7 @@
 #include "pg/message/progress.h"
 #include "pg/scan/ready_skip.h"
 #include "pg/shared/shmem.h"
+#include "pg/shared/wall_offset.h"
 
 #include "core/base/search.h"
 #include "core/delivery/flight.h"
@@ -582,7 +583,7 @@ static void
 notes_walk_partition(QlogNotes *notes, QcPartition *partition, QlogStretch *stretch, uint32 steps)
 {
 	GroupPlace	places[QC_GROUPS_MAX];
-	int64		wall_offset = qlog_now() - qlog_monotonic();
+	int64		wall_offset = qlog_wall_offset();
 	QcRef		hint = 0;
 	uint64		from = stretch->at;
 	uint64		end;

@@ -191,6 +191,14 @@ sub dear_pages
 is(dear_pages($node, 'plain', $_), '', "a page by $_ reads little") foreach qw(pushed_at visible_at);
 is(dear_pages($node, 'delayed', 'pushed_at'), '', 'so does one of delayed messages');
 
+# Paging by visible_at would skip rows if the deadline of a lease changed from one reading to the next.
+$node->sql(q{select queue_create('leased'); select count(queue_push('leased', '1', n::text)) from generate_series(1, 200) n});
+$node->sql(q{select count(*) from queue_pop('leased', 200, lease => '1 h')});
+my $deadlines = q{select visible_at from qlog_messages where queue = 'leased' union select leased_until from qlog_leases where queue = 'leased'};
+my %deadlines = map { $_ => 1 } map { split /\n/, $node->sql($deadlines) } 1 .. 5;
+is(scalar keys %deadlines, 1, 'a lease shows one deadline, in all partitions, views and sessions');
+$node->sql(q{select queue_drop('leased')});
+
 # A standby only replays, so it has to check the order. It then checks only what is new.
 my $standby = $node->synchronous_standby('standby');
 my $all = 'select count(*) from qlog_messages';
