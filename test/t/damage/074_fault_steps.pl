@@ -51,6 +51,9 @@ $node->sql("select queue_create('live'); select queue_push('live', '1', 'p')");
 foreach my $fault (@faults, 'write=EIO', 'read=EIO')
 {
 	without(q{select queue_push('live', '2', 'p')});
+
+	# This ends the guard's term, whose confirm would otherwise be written under the fault.
+	$node->sql('checkpoint');
 	like(under($fault, 'select qlog_checkpoint(true)'), $clean, "snapshot, $fault: a clean error, or none");
 	without('select qlog_checkpoint(true)');
 	is(scalar(() = glob "$dir/snapshots/*.tmp"), 0, "snapshot, $fault: without it one is taken, and nothing lies about");
