@@ -34,7 +34,10 @@ qlog_wall_offset(void)
 	int64		wall = qlog_now();
 	int64		after = qlog_monotonic();
 
-	/* The true difference lies between these two, even if the process has lost its processor meanwhile. */
+	/*
+	 * The true difference lies between these two, even if the process has lost its processor
+	 * meanwhile.
+	 */
 	if (known >= wall - after - SLACK_US && known <= wall - before + SLACK_US)
 		return known;
 	pg_atomic_write_u64(shared, (uint64) (wall - after));
