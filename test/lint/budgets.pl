@@ -10,12 +10,12 @@ use Lint;
 use List::Util qw(sum);
 
 # Raise or add a ceiling only by lowering another. This sum may fall, but never rise.
-my $ALL_CEILINGS = 115990;
+my $ALL_CEILINGS = 115969;
 
 my %ceilings = (
 	'README.md' => 997,
 	'doc/README.md' => 389,
-	'doc/benchmarks.md' => 7088,
+	'doc/benchmarks.md' => 7070,
 	'doc/concepts.md' => 626,
 	'doc/containers.md' => 707,
 	'doc/contract.md' => 837,
@@ -85,7 +85,7 @@ my %ceilings = (
 	'doc/reference/outcomes.md' => 1176,
 	'doc/reference/packages.md' => 3263,
 	'doc/reference/push.md' => 1932,
-	'doc/reference/python.md' => 1076,
+	'doc/reference/python.md' => 1073,
 	'doc/reference/queue-views.md' => 3501,
 	'doc/reference/queues.md' => 2866,
 	'doc/reference/server.md' => 5325,
