@@ -10,12 +10,12 @@ use Lint;
 use List::Util qw(sum);
 
 # Raise or add a ceiling only by lowering another. This sum may fall, but never rise.
-my $ALL_CEILINGS = 115969;
+my $ALL_CEILINGS = 115963;
 
 my %ceilings = (
 	'README.md' => 997,
 	'doc/README.md' => 389,
-	'doc/benchmarks.md' => 7070,
+	'doc/benchmarks.md' => 7064,
 	'doc/concepts.md' => 626,
 	'doc/containers.md' => 707,
 	'doc/contract.md' => 837,
