@@ -98,7 +98,7 @@ my %ceilings = (
 );
 
 # The changelog and the developers' pages.
-my %is_exempt = map { ("doc/$_.md" => 1) } qw(changelog architecture budgets contributing design format protocol runner);
+my %is_exempt = map { $_ => 1 } 'doc/changelog.md', glob 'doc/internals/*.md';
 my %words_of = map { $_ => scalar(() = text_of($_) =~ /\S+/g) } grep { m{^(README|doc/.*)\.md$} && !$is_exempt{$_} } @tracked;
 my $sum = sum(values %ceilings);
 

@@ -2,7 +2,7 @@
 # Pages cite a test by its name, such as 070_reserve, and each cited test exists. Prints TAP. It reads text only and needs no build.
 #
 # Most numbers and names on a page mean something else, so a citation is known by its form or by its place.
-# rules.pl checks that each name in doc/protocol.md belongs to the stage that stands before it.
+# rules.pl checks that each name in doc/internals/protocol.md belongs to the stage that stands before it.
 
 use strict;
 use warnings;

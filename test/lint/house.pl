@@ -2,7 +2,7 @@
 # The shape of src/: the order of rooms, no circles, names, comments and assertions. Prints TAP, and a
 # table of figures by room. It reads text only and needs no build, so it can be run by itself.
 #
-# The rooms come from the table in doc/architecture.md.
+# The rooms come from the table in doc/internals/architecture.md.
 
 use strict;
 use warnings;
@@ -29,7 +29,7 @@ my %retired = (
 	setback => 'transient failure',
 	map { $_ => 'credit' } qw(promise promised unpromise unreserve coming));
 
-my @rooms = text_of('doc/architecture.md') =~ m{^\| \[([\w/]+)\]\(\.\./src/\1/README\.md\)}mg;
+my @rooms = text_of('doc/internals/architecture.md') =~ m{^\| \[([\w/]+)\]\(\.\./\.\./src/\1/README\.md\)}mg;
 my %rank = map { $rooms[$_] => $_ } 0 .. $#rooms;
 my %functions = map { $_ => [ functions_of($_) ] } @src;
 
@@ -137,7 +137,7 @@ sub callers_offences
 		map { "$page names $_, which does not use it" } grep { !$callers_of{$room}{$_} } sort keys %named);
 }
 
-rule('each source file is in a room of doc/architecture.md', grep { !exists $rank{ room_of($_) } } @src);
+rule('each source file is in a room of doc/internals/architecture.md', grep { !exists $rank{ room_of($_) } } @src);
 rule('includes name the room', @roomless);
 rule('a room uses only the rooms above it', @upward);
 rule('no files form a circle', @circles);

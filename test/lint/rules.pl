@@ -348,12 +348,12 @@ rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse
 		$comment =~ /^# \w/ ? () : $comment, grep { !m{^\S+/\S+$} } @exempt);
 }
 
-# doc/protocol.md: comments cite its rules by name, and it cites tests. No comment names a page that is not there.
+# doc/internals/protocol.md: comments cite its rules by name, and it cites tests. No comment names a page that is not there.
 {
 	my (%rule, @unknown, @untested, @dangling);
 	my %place = (unit => 'test/unit/', fuzz => 'test/fuzz/', tap => 'test/t/', long => 'test/long/', regress => 'sql/', isolation => 'test/isolation/specs/', lint => 'test/lint/');
 
-	each_line(text_of('doc/protocol.md'), sub {
+	each_line(text_of('doc/internals/protocol.md'), sub {
 		my ($line, $number) = @_;
 		my $stage = '';
 
@@ -364,7 +364,7 @@ rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse
 			my ($word, $name) = ($1, $2);
 
 			$stage = $word // '' unless defined $name;
-			push @untested, "doc/protocol.md:$number: no $stage test $name"
+			push @untested, "doc/internals/protocol.md:$number: no $stage test $name"
 			  if defined $name && $stage ne '' && !grep { m{^\Q$place{$stage}\E(?:\w+/)?\Q$name\E\.} } @tracked;
 		}
 	});
@@ -375,11 +375,11 @@ rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse
 
 			push @unknown, map { "$file:$number: no rule $_" } grep { !$rule{$_} } ($1 =~ /[A-Z]\d+/g)
 			  if $line =~ m{doc/protocol\.md, ((?:[A-Z]\d+(?: to |, )?)+)};
-			push @dangling, map { "$file:$number: $_" } grep { !-e $_ && !-e "doc/$_" && !-e "test/$_" } map { s{^(?:doc|test)/}{}r } $line =~ /\b([\w\/-]+\.md)\b/g;
+			push @dangling, map { "$file:$number: $_" } grep { !-e $_ && !-e "doc/$_" && !-e "doc/internals/$_" && !-e "test/$_" } map { s{^(?:doc|test)/}{}r } $line =~ /\b([\w\/-]+\.md)\b/g;
 		});
 	}
-	rule('each rule of doc/protocol.md that a comment cites is there', @unknown);
-	rule('each test that doc/protocol.md names is there', @untested);
+	rule('each rule of doc/internals/protocol.md that a comment cites is there', @unknown);
+	rule('each test that doc/internals/protocol.md names is there', @untested);
 	rule('no comment names a page that is not there', @dangling);
 }
 

@@ -315,7 +315,7 @@ diag "$rounds cuts after ", join ', ', map { "$total{$_} $_" } sort keys %total;
 configure('qlog.checkpoint_timeout = 1h', 'qlog.log_flush_interval = 1min', 'qlog.retention_naptime = 1d', 'qlog.reclaim_naptime = 1d');
 $node->restart;
 
-# A message that has failed once takes the machine down with each retry (doc/protocol.md, A2).
+# A message that has failed once takes the machine down with each retry (doc/internals/protocol.md, A2).
 foreach my $replication (qw(wal none))
 {
 	$node->sql(qq{

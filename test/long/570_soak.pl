@@ -218,7 +218,7 @@ sub twins_ok
 }
 
 # A runner puts off its answer to a locked message. A standby cancels queries, warns of its lag, or starts its follower again
-# (doc/protocol.md, F6). All that depends on timing. A handler in the server warns of each planned failure.
+# (doc/internals/protocol.md, F6). All that depends on timing. A handler in the server warns of each planned failure.
 sub complaints
 {
 	my ($node) = @_;

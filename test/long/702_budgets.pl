@@ -1,4 +1,4 @@
-# The bounded walks of the background duties and of the checks, each at ten times its bound (doc/budgets.md).
+# The bounded walks of the background duties and of the checks, each at ten times its bound (doc/internals/budgets.md).
 
 use strict;
 use warnings;

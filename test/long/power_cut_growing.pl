@@ -1,4 +1,4 @@
-# Cuts the power of a primary and its standby right after their log files have grown without a sync (doc/protocol.md, C26).
+# Cuts the power of a primary and its standby right after their log files have grown without a sync (doc/internals/protocol.md, C26).
 # The cuts shorten files, but both servers keep every acknowledged message. QLOG_ROUNDS is the number of cuts for each layout.
 #
 # Needs: e2fsprogs mount

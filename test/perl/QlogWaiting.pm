@@ -1,4 +1,4 @@
-# QlogWaiting: more sleeping and retrying messages in one partition than any budget of the engine allows for (doc/budgets.md).
+# QlogWaiting: more sleeping and retrying messages in one partition than any budget of the engine allows for (doc/internals/budgets.md).
 #
 #   QlogWaiting::add($node, 'q');                  before any consumer of the empty queue starts
 #   is($node->sql($QlogWaiting::differences), 0);  they are all there, in their states

@@ -1,6 +1,6 @@
 /*
  * sim_cluster_damage.c
- *		The scenarios "cluster-mend*": the logs of a primary are damaged after a crash (doc/protocol.md, R11, R14 and R15).
+ *		The scenarios "cluster-mend*": the logs of a primary are damaged after a crash (doc/internals/protocol.md, R11, R14 and R15).
  *
  * If all queues travel, damage to the records that the WAL has costs nothing. The start needs no grant,
  * however often the power fails meanwhile. A copy whose log is cut short at any place, or whose

@@ -1,6 +1,6 @@
 /*
  * sim_cluster_reason.c
- *		Nacks with reasons, and the check that each server knows these reasons (doc/protocol.md, K4).
+ *		Nacks with reasons, and the check that each server knows these reasons (doc/internals/protocol.md, K4).
  *
  * The texts are few, so flights share them, and their rows are deleted and stored again.
  */

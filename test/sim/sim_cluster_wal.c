@@ -31,7 +31,7 @@ wal_find_txn(const Cluster *cluster, const QcWalEntry *entry)
 	return 0;
 }
 
-/* Only the first replicated entry of a history may lack a predecessor (doc/protocol.md, F3). */
+/* Only the first replicated entry of a history may lack a predecessor (doc/internals/protocol.md, F3). */
 static void
 wal_check_chain(Node *node, const QcWalEntry *entry)
 {

@@ -1,6 +1,6 @@
 /*
  * sim_dump.c
- *		Dumps of a simulated server (doc/protocol.md, D2 and D3).
+ *		Dumps of a simulated server (doc/internals/protocol.md, D2 and D3).
  *
  * A dump notes the digest of the live state at its cut. The server then works on, takes snapshots and reclaims files.
  * The private replay up to the cut must give the same digest.

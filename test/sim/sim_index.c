@@ -4,7 +4,7 @@
  *
  * The steps are those of src/pg/worker/index.c. Rounds of pruning pause at random, and the server
  * often dies at the rename of a pruned index. After each round and each start, every record that
- * exists must be named by the merged index over its file (doc/protocol.md, K5).
+ * exists must be named by the merged index over its file (doc/internals/protocol.md, K5).
  */
 #include "sim_run.h"
 

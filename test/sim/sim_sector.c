@@ -1,6 +1,6 @@
 /*
  * sim_sector.c
- *		One zeroed sector in a log, after work of every kind (doc/protocol.md, R14 to R16).
+ *		One zeroed sector in a log, after work of every kind (doc/internals/protocol.md, R14 to R16).
  *
  * If the start mends it, the oracle must hold. Otherwise the start is refused without a change, and
  * one salvage opens the directory, however often the power fails meanwhile. It loses the messages

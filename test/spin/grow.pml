@@ -1,6 +1,6 @@
 /*
  * grow.pml
- *		A log file that grows without a sync, beside two power cuts (doc/protocol.md, C26).
+ *		A log file that grows without a sync, beside two power cuts (doc/internals/protocol.md, C26).
  *
  * Lengths and positions count records. An acknowledged record must lie within the file after any power cut, and
  * no record may be written beyond the file's end, where the write could fail for lack of space.

@@ -1,6 +1,6 @@
 /*
  * test_budgets.c
- *		The bounded walks of delivery and of the views, at ten times their bounds (doc/budgets.md).
+ *		The bounded walks of delivery and of the views, at ten times their bounds (doc/internals/budgets.md).
  */
 #include "retaining.h"
 

@@ -1,6 +1,6 @@
 /*
  * test_doc_format.c
- *		The golden vectors of doc/format.md against the encoder, so that neither can drift.
+ *		The golden vectors of doc/internals/format.md against the encoder, so that neither can drift.
  *
  * Every fenced block "hex NAME" of test/stored/vectors.txt must be the bytes of the example NAME, and every example
  * must have its block.  Rows of the checkpoint are examples too

@@ -1,6 +1,6 @@
 /*
  * test_number.c
- *		Numbered queues: their ids, their counter (doc/protocol.md, C18), the order of retries, and pops in order.
+ *		Numbered queues: their ids, their counter (doc/internals/protocol.md, C18), the order of retries, and pops in order.
  */
 #include "machine.h"
 

@@ -479,7 +479,7 @@ answer(const QcLease *lease)
 	}
 }
 
-/* A replicating server logs the rollback of an answer at once, so that it precedes a release (doc/protocol.md, W6). */
+/* A replicating server logs the rollback of an answer at once, so that it precedes a release (doc/internals/protocol.md, W6). */
 static void
 log_rollbacks(void)
 {

@@ -30,7 +30,7 @@ typedef struct QcExtend
 
 /*
  * Create or extend the file, so that the range reads as zeros. A new file is synced, but a crash
- * may undo an extension (doc/protocol.md, C26). A failure is undone as far as possible.
+ * may undo an extension (doc/internals/protocol.md, C26). A failure is undone as far as possible.
  */
 extern QcStatus qc_log_extend_io(QcFiles *files, const QcExtend *extend, QcError *err);
 

@@ -1,6 +1,6 @@
 /*
  * legacy.h
- *		The epoch record of the first release (doc/format.md, "Forms of the first release").
+ *		The epoch record of the first release (doc/internals/format.md, "Forms of the first release").
  *
  * That record only names its epoch, whereas today's carries the entry that begins it. The reader of
  * the stash makes this entry, so recovery knows one form only.

@@ -11,7 +11,7 @@
  * The sizes of the files decide this, so nothing is stored, and a start needs no knowledge of the past.
  *
  * A *round* examines each merged index of one log once. It can pause after any file, and reclaim may
- * delete or rewrite files meanwhile. That only leaves cells which lead nowhere (doc/protocol.md, K5).
+ * delete or rewrite files meanwhile. That only leaves cells which lead nowhere (doc/internals/protocol.md, K5).
  * Only the process that builds merged indexes may prune them. No lock is needed, and memory comes from malloc.
  */
 #ifndef QC_READ_MERGED_PRUNE_H

@@ -1,6 +1,6 @@
 /*
  * decide.c
- *		Replaying the decisions on joint entries, and making the missing ones (doc/protocol.md, R5).
+ *		Replaying the decisions on joint entries, and making the missing ones (doc/internals/protocol.md, R5).
  *
  * A logged decision counts if its timeline and LSN lie in the server's history. Of several for one
  * entry, the last wins. Nearly every entry is decided only once, so pass 1 keeps one bit per

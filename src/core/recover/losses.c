@@ -1,6 +1,6 @@
 /*
  * losses.c
- *		Listing the messages that a salvage gives up, or would give up (doc/protocol.md, R16).
+ *		Listing the messages that a salvage gives up, or would give up (doc/internals/protocol.md, R16).
  *
  * A message is lost if its record is given up (rescue.c, fit.c), or if a later entry shows that its
  * position was taken and no record has it. It is no loss if a later entry finishes it. A message

@@ -1,6 +1,6 @@
 /*
  * provisional.c
- *		Showing a standby's readers the outcomes that the primary has not logged yet (doc/protocol.md, F6).
+ *		Showing a standby's readers the outcomes that the primary has not logged yet (doc/internals/protocol.md, F6).
  *
  * Replay can stand still between a commit record and its decision: a restore has reached its target,
  * or the primary has died. The rows of that transaction show, so its messages must. Settling it

@@ -1,6 +1,6 @@
 /*
  * refill.h
- *		Writing the records that the WAL still has into the holes of a log (doc/protocol.md, R14).
+ *		Writing the records that the WAL still has into the holes of a log (doc/internals/protocol.md, R14).
  *
  * A hole is a damaged place below the end of a log. Its intact neighbours show which records stood
  * there: those of the log that lie between them in the order of seqs. The neighbours may be in

@@ -1,6 +1,6 @@
 /*
  * refill_start.c
- *		The step "refill": a start mends holes below the mark from the stash (doc/protocol.md, R14).
+ *		The step "refill": a start mends holes below the mark from the stash (doc/internals/protocol.md, R14).
  *
  * Replay does not read the logs below the mark, but the stash reaches back to PostgreSQL's last
  * checkpoint. It is the last chance for those records: redo has ended with a new checkpoint, and

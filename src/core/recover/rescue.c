@@ -1,6 +1,6 @@
 /*
  * rescue.c
- *		Finding the entries behind a damaged one that only the logs have (doc/protocol.md, R15).
+ *		Finding the entries behind a damaged one that only the logs have (doc/internals/protocol.md, R15).
  *
  * Every replay needs logs without holes. So a start cuts them at the damaged entry, and appends the
  * later ones again: from the stash if it carries them, and otherwise from a file into which they are

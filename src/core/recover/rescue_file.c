@@ -1,6 +1,6 @@
 /*
  * rescue_file.c
- *		The file that holds the entries of a rescue while the logs are cut (doc/protocol.md, R15).
+ *		The file that holds the entries of a rescue while the logs are cut (doc/internals/protocol.md, R15).
  *
  * It has the unsalted records of a stash (core/format/walrec.h), without a header. The first is of
  * the kind "barrier", and its body is six u64: the version (1), and `from`, `last`, `confirmed`,

@@ -1,6 +1,6 @@
 /*
  * resend.c
- *		The step "resend": giving the WAL the entries that only the logs have (doc/protocol.md, W4).
+ *		The step "resend": giving the WAL the entries that only the logs have (doc/internals/protocol.md, W4).
  *
  * A crash can lose the end of the WAL and spare the logs. The start keeps those entries: attempts
  * must count, and acknowledged work on queues that do not travel may follow them. Standbys then

@@ -1,6 +1,6 @@
 /*
  * restore.c
- *		The step "restore": appending the entries that only the stash has (doc/protocol.md, R6).
+ *		The step "restore": appending the entries that only the stash has (doc/internals/protocol.md, R6).
  *
  * Carried entries at or above the end keep their seq, epoch and record bytes; only the stubs are
  * made again, and the upkeep of queues that do not travel is left out (strip.c). Entries that

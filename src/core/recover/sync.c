@@ -1,6 +1,6 @@
 /*
  * sync.c
- *		The steps "settle" and "sync": adopting and syncing each log's files (doc/protocol.md, R10).
+ *		The steps "settle" and "sync": adopting and syncing each log's files (doc/internals/protocol.md, R10).
  *
  * The data that recovery has read may exist only in the page cache. It is synced before it is
  * served, and before any new record can claim that it was durable.

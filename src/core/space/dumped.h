@@ -1,6 +1,6 @@
 /*
  * dumped.h
- *		Which log files the running dumps may read (doc/protocol.md, D3).
+ *		Which log files the running dumps may read (doc/internals/protocol.md, D3).
  *
  * Those are the files that begin at or below `dumped`, the highest cut of these dumps. The callers keep base backups and
  * new dumps out, and hold no lock.

@@ -1,6 +1,6 @@
 /*
  * claim.h
- *		The locks that transactions hold on messages (doc/protocol.md, C17).
+ *		The locks that transactions hold on messages (doc/internals/protocol.md, C17).
  *
  * A claim is such a lock on a run of messages. It lasts from the statement until the transaction's
  * entries are settled. Meanwhile nobody else may take, answer, move or remove these messages, in any

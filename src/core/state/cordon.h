@@ -1,6 +1,6 @@
 /*
  * cordon.h
- *		Keeping new locks away from the messages that a purge or a seek is about to change (doc/protocol.md, C17).
+ *		Keeping new locks away from the messages that a purge or a seek is about to change (doc/internals/protocol.md, C17).
  *
  * A cordon is a claim (claim.h) on a *scope* instead of a partition, so it ends and is awaited like any other.
  * Its position is its owner's backend, which lets several transactions have one scope. The caller holds the state lock.

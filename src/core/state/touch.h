@@ -1,6 +1,6 @@
 /*
  * touch.h
- *		What the state notes about the last changes of each database, for dumps (doc/protocol.md, D2).
+ *		What the state notes about the last changes of each database, for dumps (doc/internals/protocol.md, D2).
  */
 #ifndef QC_STATE_TOUCH_H
 #define QC_STATE_TOUCH_H

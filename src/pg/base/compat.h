@@ -2,7 +2,7 @@
  * compat.h
  *		Differences between PostgreSQL versions: the only place that tests PG_VERSION_NUM.
  *
- * qlog uses internals of the server (doc/design.md), so a version that has not been
+ * qlog uses internals of the server (doc/internals/design.md), so a version that has not been
  * checked against them is refused.
  */
 #ifndef QLOG_BASE_COMPAT_H

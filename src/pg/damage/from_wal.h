@@ -1,6 +1,6 @@
 /*
  * from_wal.h
- *		Finding the records of a damaged log in the WAL since PostgreSQL's last checkpoint (doc/protocol.md, R14).
+ *		Finding the records of a damaged log in the WAL since PostgreSQL's last checkpoint (doc/internals/protocol.md, R14).
  *
  * That WAL is always on disk. The only caller is qlog_repair(), on a primary and without the state lock.
  */

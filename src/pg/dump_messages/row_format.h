@@ -1,6 +1,6 @@
 /*
  * row_format.h
- *		The columns and the words of a dump's rows. doc/format.md describes this frozen format.
+ *		The columns and the words of a dump's rows. doc/internals/format.md describes this frozen format.
  *
  * The columns of qlog_dumped_messages are all text, so that a dump need not parse what the library has just formatted.
  * _qlog_dump_messages.backlog, the table of earlier releases, has the same columns with their proper types.

@@ -1,6 +1,6 @@
 /*
  * row_reader.h
- *		Reading and checking the row of a dumped message (doc/format.md).
+ *		Reading and checking the row of a dumped message (doc/internals/format.md).
  *
  * A role may insert any rows, and an effect that does not fit the state would stop the server. So every value is checked
  * here, as a push would check it.

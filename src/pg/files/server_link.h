@@ -1,6 +1,6 @@
 /*
  * server_link.h
- *		Which server a directory of qlog outside PGDATA belongs to (doc/protocol.md, R12).
+ *		Which server a directory of qlog outside PGDATA belongs to (doc/internals/protocol.md, R12).
  *
  * A copy of PGDATA has the original's settings and system identifier. On the same machine it thus finds
  * the original's data directory, journal or checkpoint, which are newer than its own tables. Its redo

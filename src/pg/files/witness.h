@@ -1,6 +1,6 @@
 /*
  * witness.h
- *		What PGDATA remembers of the queues, outside their directory (doc/protocol.md, R11).
+ *		What PGDATA remembers of the queues, outside their directory (doc/internals/protocol.md, R11).
  *
  * The file qlog.witness travels with the tables, so it shows if qlog's directory is missing or older
  * than they are. It has two lines: how far the logs have come, and how far the stash has. Each has

@@ -1,6 +1,6 @@
 /*
  * carry.c
- *		The WAL records of entries, and waiting for them (doc/protocol.md, W1 to W3).
+ *		The WAL records of entries, and waiting for them (doc/internals/protocol.md, W1 to W3).
  */
 #include "pg/log/carry.h"
 

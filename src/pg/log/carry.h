@@ -1,6 +1,6 @@
 /*
  * carry.h
- *		The WAL records of entries, and waiting for them (doc/protocol.md, W1 to W3).
+ *		The WAL records of entries, and waiting for them (doc/internals/protocol.md, W1 to W3).
  *
  * The records of entries that travel are encoded in parallel, and inserted in seq order (turn.h).
  *

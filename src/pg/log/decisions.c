@@ -1,6 +1,6 @@
 /*
  * decisions.c
- *		Logging the decisions on joint entries, in entries of their own (doc/protocol.md, C10).
+ *		Logging the decisions on joint entries, in entries of their own (doc/internals/protocol.md, C10).
  */
 #include "pg/log/decisions.h"
 

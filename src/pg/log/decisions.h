@@ -1,6 +1,6 @@
 /*
  * decisions.h
- *		Logging the decisions on joint entries, in entries of their own (doc/protocol.md, C10).
+ *		Logging the decisions on joint entries, in entries of their own (doc/internals/protocol.md, C10).
  *
  * Unless the server replicates, most decisions go with a guard's confirm instead (guard.h). A
  * confirm does not travel, so a replicating server logs them all here. The callers are the guards,

@@ -5,7 +5,7 @@
  * A process with DELAY_CHKPT_START set keeps a checkpoint from completing. Two guard workers
  * relieve each other, so that one flag is always set while there is joint work. Before a guard
  * clears its flag, it makes every joint entry that relied on the flag durable and confirmed
- * (doc/protocol.md, G1).
+ * (doc/internals/protocol.md, G1).
  *
  * A joint commit that finds no guard's flag set acts as its own guard. Its flag does not count in
  * QlogShared.nguards, because its cycle does not cover later entries.

@@ -1,6 +1,6 @@
 /*
  * heartbeat.h
- *		Commit records that give queue work a time in the WAL (doc/protocol.md, W7).
+ *		Commit records that give queue work a time in the WAL (doc/internals/protocol.md, W7).
  *
  * A restore to a time stops, and a delayed standby waits, only at a commit record. Queue work alone
  * has none, so redo would run through it up to the next commit of a table. Such work is therefore

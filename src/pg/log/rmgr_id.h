@@ -5,7 +5,7 @@
  * The setting decides only which id this server writes. The WAL that it replays may have any: from
  * before a change of the setting, from a primary with another value, or from an archive. An id that
  * we have given up may belong to another library by now. So redo looks at the records of all custom
- * resource managers, and knows ours by their content (doc/protocol.md, V2).
+ * resource managers, and knows ours by their content (doc/internals/protocol.md, V2).
  */
 #ifndef QLOG_LOG_RMGR_ID_H
 #define QLOG_LOG_RMGR_ID_H

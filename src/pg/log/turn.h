@@ -1,6 +1,6 @@
 /*
  * turn.h
- *		Inserting the WAL records of entries that travel, in seq order (doc/protocol.md, W2).
+ *		Inserting the WAL records of entries that travel, in seq order (doc/internals/protocol.md, W2).
  *
  * Every prefix of the WAL holds a prefix of these entries, so a standby can fold each record as it comes. An entry
  * takes a ticket in the hold of the state lock that sequences it, and the insertions take turns by ticket.

@@ -1,6 +1,6 @@
 /*
  * cancel_overflow.h
- *		Removing more delayed messages than a transaction has room to delete (doc/protocol.md, C17).
+ *		Removing more delayed messages than a transaction has room to delete (doc/internals/protocol.md, C17).
  *
  * queue_cancel_delayed is a way out of a full state memory, but a delete needs memory for its locks and its
  * entry. So the call stages requests without locks for the messages that do not fit. PRE_COMMIT removes these

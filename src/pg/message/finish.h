@@ -1,6 +1,6 @@
 /*
  * finish.h
- *		Deleting and rescheduling messages at COMMIT (doc/protocol.md, C17).
+ *		Deleting and rescheduling messages at COMMIT (doc/internals/protocol.md, C17).
  *
  * A call locks the message (lock.h), and stages a request (pg/xact/stage_finish.h). finish_commit.c turns the
  * requests into effects. A dead letter is purged or redriven instead.

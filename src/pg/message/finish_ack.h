@@ -1,6 +1,6 @@
 /*
  * finish_ack.h
- *		Committing deletes as an ack, which needs no transaction id (doc/protocol.md, C17).
+ *		Committing deletes as an ack, which needs no transaction id (doc/internals/protocol.md, C17).
  */
 #ifndef QLOG_MESSAGE_FINISH_ACK_H
 #define QLOG_MESSAGE_FINISH_ACK_H

@@ -1,6 +1,6 @@
 /*
  * finish_dead.h
- *		Making a dead letter of a message without its lease, by an UPDATE of its state (doc/protocol.md, C17).
+ *		Making a dead letter of a message without its lease, by an UPDATE of its state (doc/internals/protocol.md, C17).
  *
  * The request is a delete for one group (finish.h). PRE_COMMIT adds a copy of the message to that group's dead letters.
  * No lock may be held.

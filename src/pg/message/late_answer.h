@@ -1,6 +1,6 @@
 /*
  * late_answer.h
- *		Acks and rejects that do not find their messages in the lease (doc/protocol.md, C13).
+ *		Acks and rejects that do not find their messages in the lease (doc/internals/protocol.md, C13).
  *
  * If the lease has expired, the messages that nobody holds or has finished are delivered to this
  * transaction under a new lease, the *heir*, which is then answered as usual. So the log has only

@@ -1,6 +1,6 @@
 /*
  * lock.h
- *		Locking a message as PostgreSQL locks a row (doc/protocol.md, C17).
+ *		Locking a message as PostgreSQL locks a row (doc/internals/protocol.md, C17).
  *
  * The lock is a claim (pg/xact/claims.h) on the message's present copy, for all groups. It keeps the message
  * there until the subtransaction rolls back or the transaction ends. No lock of qlog's own may be held.

@@ -1,6 +1,6 @@
 /*
  * numbers.h
- *		The counter of a queue with the option "numbered" (doc/protocol.md, C18).
+ *		The counter of a queue with the option "numbered" (doc/internals/protocol.md, C18).
  *
  * A number is drawn at the call and never given back. The transaction's entry names its highest one,
  * so a start or a standby knows every number that a committed message has. No lock may be held.

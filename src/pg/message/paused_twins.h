@@ -1,6 +1,6 @@
 /*
  * paused_twins.h
- *		Replacing a message that holds the pause of its key for some consumer groups (doc/protocol.md, C19).
+ *		Replacing a message that holds the pause of its key for some consumer groups (doc/internals/protocol.md, C19).
  *
  * The message must stay for those groups. For the others it is deleted, as if there were no pause.
  */

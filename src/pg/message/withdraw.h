@@ -3,7 +3,7 @@
  *		Choosing the pushes that a transaction withdraws (core/delivery/withdraw.h), and staging the effects.
  *
  * A withdrawal needs no lock on its message, because it takes nothing from whoever holds that
- * (doc/protocol.md, C21). No lock may be held.
+ * (doc/internals/protocol.md, C21). No lock may be held.
  */
 #ifndef QLOG_MESSAGE_WITHDRAW_H
 #define QLOG_MESSAGE_WITHDRAW_H

@@ -1,6 +1,6 @@
 /*
  * upgrade.c
- *		Taking over the data directory before redo (doc/protocol.md, V1).
+ *		Taking over the data directory before redo (doc/internals/protocol.md, V1).
  *
  * Once redo has set a record aside, PostgreSQL may checkpoint past it, and an older library that
  * overlooks it would lose a committed message. So the directory gets its new version first. The

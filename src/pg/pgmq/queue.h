@@ -5,7 +5,7 @@
  * The queue "Jobs" is the foreign table pgmq.q_jobs and the numbered queue "jobs". As with a view, the
  * caller needs privileges on the table, and the table's owner needs them on the queue.
  *
- * A lock on the table would make each commit follow the WAL (doc/protocol.md, C16). So the functions hold
+ * A lock on the table would make each commit follow the WAL (doc/internals/protocol.md, C16). So the functions hold
  * pg_advisory_xact_lock_shared(1259, oid of the table) in its place, which a drop takes exclusively.
  */
 #ifndef QLOG_PGMQ_QUEUE_H

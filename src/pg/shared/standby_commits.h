@@ -4,7 +4,7 @@
  *
  * The primary logs the decision on a joint entry some time after the commit record. A reader on the
  * standby waits for that decision, or has the follower settle the entry by the commit log
- * (doc/protocol.md, F6). Call these functions without an LWLock.
+ * (doc/internals/protocol.md, F6). Call these functions without an LWLock.
  */
 #ifndef QLOG_SHARED_STANDBY_COMMITS_H
 #define QLOG_SHARED_STANDBY_COMMITS_H

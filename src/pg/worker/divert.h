@@ -1,6 +1,6 @@
 /*
  * divert.h
- *		Diverting checkpoints to a second store while a base backup copies the first (doc/protocol.md, K2).
+ *		Diverting checkpoints to a second store while a base backup copies the first (doc/internals/protocol.md, K2).
  *
  * A backup must find the store unchanged. The server cannot do without checkpoints for that long,
  * because only they free ended leases and let partitions sleep. So the first checkpoint during a backup

@@ -1,6 +1,6 @@
 /*
  * dropped_logs.h
- *		Removing the logs of dropped queues, except for the files that a running pg_dump may read (doc/protocol.md, D3).
+ *		Removing the logs of dropped queues, except for the files that a running pg_dump may read (doc/internals/protocol.md, D3).
  *
  * Only the checkpointer calls these functions. The next start retires any directories that it leaves behind.
  */

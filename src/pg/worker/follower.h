@@ -28,7 +28,7 @@ extern QcStatus qlog_follower_step(QlogWorker *worker, QcRecover *start, int64 *
 /* Has the follower stopped in the middle of a round, only to let other duties have their turn? */
 extern bool qlog_follower_is_behind(void);
 
-/* Does the state hold outcomes that must not be stored (doc/protocol.md, F6)? */
+/* Does the state hold outcomes that must not be stored (doc/internals/protocol.md, F6)? */
 extern bool qlog_follower_is_provisional(void);
 
 #endif							/* QLOG_WORKER_FOLLOWER_H */

@@ -1,6 +1,6 @@
 /*
  * renew.c
- *		Erasing the reasons of nacks from the store and the snapshots (doc/protocol.md, K4); called by the checkpointer.
+ *		Erasing the reasons of nacks from the store and the snapshots (doc/internals/protocol.md, K4); called by the checkpointer.
  *
  * The bytes of a deleted row stay in LMDB's free pages, and in the gaps of pages that are in use. So the store
  * is renewed: its rows are copied into a new file, which takes the place of the old one as after a base backup

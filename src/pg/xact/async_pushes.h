@@ -5,7 +5,7 @@
  * A queue that does not travel has two media: a queue-only push commits in our log, and a joint one in the WAL. A
  * synchronous commit syncs only its own medium, so a crash could keep its messages and lose earlier ones of the same
  * queue. Each asynchronous push therefore leaves a note for its queue, and a synchronous push syncs the other medium if
- * such a note asks for it (doc/protocol.md, C25).
+ * such a note asks for it (doc/internals/protocol.md, C25).
  */
 #ifndef QLOG_XACT_ASYNC_PUSHES_H
 #define QLOG_XACT_ASYNC_PUSHES_H

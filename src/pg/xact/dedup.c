@@ -1,6 +1,6 @@
 /*
  * dedup.c
- *		Dedup ids: the lookup and the claim (core/state/dedup.h, doc/protocol.md, C12).
+ *		Dedup ids: the lookup and the claim (core/state/dedup.h, doc/internals/protocol.md, C12).
  *
  * A push's twin is another push with the same dedup id to the same partition. A push claims its id at the call, and
  * a twin waits for that transaction in PostgreSQL's lock manager, as it would in a unique index.

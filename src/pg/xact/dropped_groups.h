@@ -1,6 +1,6 @@
 /*
  * dropped_groups.h
- *		Refusing the drop of a consumer group that has got work since the call (doc/protocol.md, C28).
+ *		Refusing the drop of a consumer group that has got work since the call (doc/internals/protocol.md, C28).
  *
  * The call has found nothing unfinished. Producers go on until COMMIT, so PRE_COMMIT looks again if a message has arrived.
  * The functions take the state lock, shared.

@@ -3,7 +3,7 @@
  *		Waiting for transactions whose rows show already, but whose entries are not settled yet.
  *
  * PostgreSQL lets others see a commit before it calls our callback. In between, a job can be done
- * by its rows and unfinished by the state (doc/protocol.md, C12).
+ * by its rows and unfinished by the state (doc/internals/protocol.md, C12).
  */
 #ifndef QLOG_XACT_ENDED_H
 #define QLOG_XACT_ENDED_H

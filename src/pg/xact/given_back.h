@@ -1,6 +1,6 @@
 /*
  * given_back.h
- *		The leases of which this transaction gives messages back, and the messages that it withholds (doc/protocol.md, C13).
+ *		The leases of which this transaction gives messages back, and the messages that it withholds (doc/internals/protocol.md, C13).
  *
  * A nack or a release is logged at once. If the transaction has changed rows, the next worker must find them, so the
  * messages are withheld from pops (core/delivery/withhold.h) until the transaction ends or is prepared. That lasts at most

@@ -4,7 +4,7 @@
  *
  * PostgreSQL calls the callbacks of a commit in the reverse order of their registration, and Citus must be loaded first.
  * So when qlog plans a commit, rows on other nodes have left no transaction id and no statistics here. Citus writes its
- * own row only afterwards, and PostgreSQL's commit record then decides the rows on all nodes (doc/protocol.md, C24).
+ * own row only afterwards, and PostgreSQL's commit record then decides the rows on all nodes (doc/internals/protocol.md, C24).
  *
  * All of this is off, and no hook is installed, unless Citus is loaded or qlog.late_writes is on.
  */

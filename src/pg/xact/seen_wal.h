@@ -6,7 +6,7 @@
  * flushed. That is safe for tables, because a later commit record follows that WAL. A queue-only
  * transaction has no commit record. So each session notes whether it has used a table or a
  * sequence, in this transaction or in an earlier one, and its next queue work follows the WAL of
- * that time (doc/protocol.md, C16). A session that only calls the functions of qlog pays nothing.
+ * that time (doc/internals/protocol.md, C16). A session that only calls the functions of qlog pays nothing.
  *
  * dependency.h does the same for the messages and answers that a transaction has seen.
  */

@@ -1,6 +1,6 @@
 /*
  * two_phase.h
- *		Making Citus commit a single worker in two phases (doc/protocol.md, C24).
+ *		Making Citus commit a single worker in two phases (doc/internals/protocol.md, C24).
  *
  * If a transaction has written on one worker only, Citus commits that worker before the coordinator's commit record,
  * which decides the queue work. But it prepares the worker if the transaction has also written a Citus table of the

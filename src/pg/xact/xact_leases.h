@@ -38,7 +38,7 @@ extern void qlog_xact_leases_add(uint64 lease, uint32 messages);
 
 /*
  * The complete lease whose last entry is `seq` holds a message that has failed before. Unless commits are
- * asynchronous, wait until that entry is durable, and have the commit wait too (doc/protocol.md, A2).
+ * asynchronous, wait until that entry is durable, and have the commit wait too (doc/internals/protocol.md, A2).
  * Hold no lock. A cancel ends the wait for the standbys with an error.
  */
 extern void qlog_xact_leases_redelivered(uint64 seq, bool travels);

@@ -1,4 +1,4 @@
-"""What every runner must do. doc/runner.md has the main rules."""
+"""What every runner must do. doc/internals/runner.md has the main rules."""
 
 import time
 

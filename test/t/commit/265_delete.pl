@@ -1,4 +1,4 @@
-# Deletes and reschedules while others work on the message, and kills at each step of their commit (doc/protocol.md, C17).
+# Deletes and reschedules while others work on the message, and kills at each step of their commit (doc/internals/protocol.md, C17).
 
 use strict;
 use warnings;

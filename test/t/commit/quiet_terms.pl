@@ -1,5 +1,5 @@
 # On a quiet server, a guard's term lasts about a second, so that its syncs do not outnumber those of the commits.
-# Meanwhile the logs, the archive and a standby get the new work after each interval (doc/protocol.md, G1).
+# Meanwhile the logs, the archive and a standby get the new work after each interval (doc/internals/protocol.md, G1).
 
 use strict;
 use warnings;

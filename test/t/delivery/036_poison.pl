@@ -1,4 +1,4 @@
-# A message that brings the server down uses up its attempts (doc/protocol.md, A1 and A2). 024_dead_letters follows one whose pop never commits.
+# A message that brings the server down uses up its attempts (doc/internals/protocol.md, A1 and A2). 024_dead_letters follows one whose pop never commits.
 
 use strict;
 use warnings;

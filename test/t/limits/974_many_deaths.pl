@@ -1,4 +1,4 @@
-# The deaths that wait for a runner's report, at ten times the bounds of a claim and of the groups (doc/budgets.md).
+# The deaths that wait for a runner's report, at ten times the bounds of a claim and of the groups (doc/internals/budgets.md).
 
 use strict;
 use warnings;

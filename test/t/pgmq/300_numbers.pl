@@ -1,4 +1,4 @@
-# The counter of a numbered queue over kills, a copy and a promotion (doc/protocol.md, C18), and finding messages by their numbers.
+# The counter of a numbered queue over kills, a copy and a promotion (doc/internals/protocol.md, C18), and finding messages by their numbers.
 
 use strict;
 use warnings;
