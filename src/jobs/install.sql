@@ -1,4 +1,4 @@
--- qlog_jobs: results, status and flows (doc/howto/outcomes.md). Joined from the files of src/jobs.
+-- qlog_jobs: results, status and flows (doc/howto/results.md). Joined from the files of src/jobs.
 \echo Use "CREATE EXTENSION qlog_jobs" to load this file. \quit
 
 -- Other roles may have put objects into the schemas of the extensions, so the script does not

@@ -97,12 +97,12 @@ step_workers() {
 }
 
 step_sql() {
-  block doc/tutorial.md 'Commit with your rows' sql | timeout 60 psql -v ON_ERROR_STOP=1
+  block doc/sql.md 'Commit with your rows' sql | timeout 60 psql -v ON_ERROR_STOP=1
   holds 'invoiced FROM sale'
 }
 
 step_result() {
-  local page=doc/howto/outcomes.md
+  local page=doc/howto/results.md
   block $page 'Results, status and flows' sql | sudo -i -u postgres psql -v ON_ERROR_STOP=1 -p "$PGPORT" shop
   block $page 'In Python and Node.js' python | PYTHONPATH=src/clients/python timeout 60 python3 - | grep -Fx "done {'cents': 100}"
 }
@@ -133,7 +133,7 @@ make_origin() {
 
 # Debian's packages stand in for PyPI: its wheels for the build, and its psycopg.
 step_python() {
-  local page=doc/howto/python.md commands ways way
+  local page=doc/python.md commands ways way
   sudo apt-get -q -y install git python3-venv python3-wheel-whl
   make_origin
   mkdir "$scratch/site"
@@ -150,7 +150,7 @@ step_python() {
 
 # Node.js comes without pnpm.
 step_node() {
-  local page=doc/howto/node.md commands ways way
+  local page=doc/node.md commands ways way
   make_origin
   export npm_config_yes=true
   commands=$(block $page 'Use qlog from Node.js' sh && block doc/reference/node.md Install sh)

@@ -177,7 +177,7 @@ sub try_spring
 # Makes the smallest application of Rails, with the page's database.yml and the worker.
 sub make_rails_application
 {
-	my ($yaml) = page_blocks('doc/howto/ruby.md', 'yaml');
+	my ($yaml) = page_blocks('doc/howto/rails.md', 'yaml');
 	my %files = (
 		'bin/rails' => "#!/usr/bin/ruby\nAPP_PATH = File.expand_path('../config/application', __dir__)\nrequire 'rails/commands'\n",
 		'config.ru' => '',
@@ -195,7 +195,7 @@ sub make_rails_application
 
 sub try_rails
 {
-	my $page = 'doc/howto/ruby.md';
+	my $page = 'doc/howto/rails.md';
 	my ($initializer) = grep { /ignore_tables/ } map { $_->{code} } page_blocks($page, 'ruby');
 	my ($serve) = slurp_file("$ENV{TEST_INPUTS}/$page") =~ /`(bin\/rails runner .*?)`/;
 	my $tables = q{bin/rails db:schema:dump; grep -o 'create_table "[^"]*"' db/schema.rb};

@@ -17,7 +17,7 @@ use QlogWire;
 use Test::More;
 
 my $page = 'doc/operations/citus-workers.md';
-my $coordinator_page = 'doc/operations/citus.md';
+my $coordinator_page = 'doc/operations/several-servers.md';
 my $first_port = 9700;
 my @nodes;
 

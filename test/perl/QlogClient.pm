@@ -1,4 +1,4 @@
-# The trials that the example programs for Python, Node.js and the shell must pass (doc/howto/sql-worker.md).
+# The trials that the example programs for Python, Node.js and the shell must pass (doc/howto/other-languages.md).
 #
 # A trigger on the examples' table lets the test hold a worker in the middle of a message, or make the message fail.
 # Leases last an hour unless the test ends them, so nothing depends on the speed of the machine.

@@ -1,4 +1,4 @@
-# Runs the tests of test/clients/jobs/django in a new project, which has the installed package and the code of doc/howto/django-tasks.md.
+# Runs the tests of test/clients/jobs/django in a new project, which has the installed package and the code of doc/howto/django.md.
 
 package QlogDjango;
 
@@ -23,11 +23,11 @@ sub django_tests_ok
 	my $python = "$ENV{TEST_CONDA}/bin/python";
 
 	# The pages of earlier releases run here too, and have these blocks in another order.
-	my @blocks = page_blocks('doc/howto/django-tasks.md', 'python');
+	my @blocks = page_blocks('doc/howto/django.md', 'python');
 	my ($tasks) = grep { $_->{code} =~ /^\@task/m } @blocks;
 	my ($settings) = grep { $_->{code} =~ /^TASKS =/m } @blocks;
 	my ($test_settings) = grep { $_->{code} =~ /"TEMPLATE"/ } @blocks;
-	my (undef, $make_template) = page_blocks('doc/howto/django-tasks.md', 'sh');
+	my (undef, $make_template) = page_blocks('doc/howto/django.md', 'sh');
 
 	$node->sql('create role plain; create role app login createdb in role plain; grant set on parameter qlog.auto_create to app');
 	local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE PYTHONPATH)} = ($node->host, $node->port, 'app', 'postgres', "$dir/packages");

@@ -1,4 +1,4 @@
-# The smallest application of Rails that follows doc/howto/ruby.md. QLOG_RUBY names a Ruby that has another Rails.
+# The smallest application of Rails that follows doc/howto/rails.md. QLOG_RUBY names a Ruby that has another Rails.
 
 package QlogRails;
 
@@ -25,7 +25,7 @@ sub new
 {
 	my ($class, %further) = @_;
 	my $self = bless { dir => File::Spec->rel2abs(PostgreSQL::Test::Utils::tempdir) }, $class;
-	my ($yaml) = page_blocks('doc/howto/ruby.md', 'yaml');
+	my ($yaml) = page_blocks('doc/howto/rails.md', 'yaml');
 	my %files = (
 		'bin/rails' => "APP_PATH = File.expand_path('../config/application', __dir__)\n%w[logger pathname rails/commands].each { require _1 }\n",
 		'config.ru' => '',

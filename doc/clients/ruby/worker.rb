@@ -1,6 +1,6 @@
 # frozen_string_literal: true
 
-# A qlog worker on Active Record. Copy it, and replace handle. See doc/howto/ruby.md.
+# A qlog worker on Active Record. Copy it, and replace handle. See doc/howto/rails.md.
 
 require 'active_record'
 require 'json'

@@ -54,7 +54,7 @@ def runners_stop_cleanly(trial):
 
 
 def keys_keep_their_order(trial):
-    """doc/howto/throttling.md: the jobs of a key run in order. A delayed job enters its key when it is due."""
+    """doc/howto/order-and-limits.md: the jobs of a key run in order. A delayed job enters its key when it is due."""
     if trial.case["keys"] != "ordered":
         return
     ended = [trial.plan.jobs[number] for number in dict.fromkeys(number for number, what in trial.noted if what == "end")]
@@ -73,7 +73,7 @@ def most_at_once(calls_and_weights):
 
 
 def concurrency_limits_hold(trial):
-    """doc/howto/throttling.md: the limits count leased messages. A replacement or a crash may end a lease early."""
+    """doc/howto/order-and-limits.md: the limits count leased messages. A replacement or a crash may end a lease early."""
     calls = [call for call in trial.calls if trial.case["kill"] != "server" or not trial.killed_at < call.ended < trial.recovered_at + 1]
     running = [(call, job) for call in calls for job in call.jobs if job.must_run]
     if trial.case["concurrency_limit"]:
@@ -90,7 +90,7 @@ def concurrency_limits_hold(trial):
 
 
 def rate_limits_hold(trial):
-    """doc/howto/throttling.md: at most so many deliveries in any period, and so in all periods since the work began."""
+    """doc/howto/order-and-limits.md: at most so many deliveries in any period, and so in all periods since the work began."""
     limits = [(queue_of, sizes.RATE_LIMIT)] if trial.case["rate_limit"] else []
     if trial.case["partition_rate_limit"] and trial.plan.has_keys:
         limits.append((key_of, sizes.PARTITION_RATE_LIMIT))
@@ -145,7 +145,7 @@ def held_keys_wait(trial):
 
 
 def no_tenant_starves(trial):
-    """doc/howto/throttling.md: partitions take turns, so a tenant does not wait for the backlog of another.
+    """doc/howto/order-and-limits.md: partitions take turns, so a tenant does not wait for the backlog of another.
 
     A lease that a kill leaves behind holds its job up. A stalled runner would have to keep a job beyond the outage.
     """

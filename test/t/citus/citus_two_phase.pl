@@ -1,4 +1,4 @@
-# An existing database gets a real Citus, as doc/operations/citus.md says. Which transactions then commit in two phases,
+# An existing database gets a real Citus, as doc/operations/several-servers.md says. Which transactions then commit in two phases,
 # and what do they need of other sessions and nodes?
 
 use strict;

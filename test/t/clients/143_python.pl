@@ -1,4 +1,4 @@
-# The programs of doc/howto/python.md, and the helper package.
+# The programs of doc/python.md, and the helper package.
 
 use strict;
 use warnings;
@@ -10,7 +10,7 @@ use Test::More;
 plan skip_all => 'psycopg 3 is not installed' if system('python3', '-c', 'import psycopg') != 0;
 
 my $node = client_server();
-my ($producer, $worker, $async) = page_blocks('doc/howto/python.md', 'python');
+my ($producer, $worker, $async) = page_blocks('doc/python.md', 'python');
 
 # Reject and Snooze, as the page describes them.
 my $answers = { place => 'the program with Reject and Snooze', output => "mail for payment 3\n", code => <<'CODE' };

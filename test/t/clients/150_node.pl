@@ -1,4 +1,4 @@
-# The programs of doc/howto/node.md, and the helper package.
+# The programs of doc/node.md, and the helper package.
 # Needs from npm: pg@8
 
 use strict;
@@ -9,7 +9,7 @@ use QlogPage;
 use Test::More;
 
 my $node = client_server();
-my ($producer, $worker) = page_blocks('doc/howto/node.md', 'js');
+my ($producer, $worker) = page_blocks('doc/node.md', 'js');
 
 # Reject and Snooze, as the page describes them.
 my $answers = { place => 'the program with Reject and Snooze', output => "mail for payment 3\n", code => <<'CODE' };

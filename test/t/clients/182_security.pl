@@ -1,4 +1,4 @@
-# The promises of doc/security.md about search_path, the server log and file modes.
+# The promises of doc/operations/security.md about search_path, the server log and file modes.
 
 use strict;
 use warnings;

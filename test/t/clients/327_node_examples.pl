@@ -57,7 +57,7 @@ sub reader_database
 subtest 'the pages' => sub {
 	local $ENV{PGUSER} = $ENV{PGUSER};
 	my $payments = "select string_agg(id::text, ' ' order by id) from payment";
-	my ($producer) = page_blocks('doc/howto/node.md', 'js');
+	my ($producer) = page_blocks('doc/node.md', 'js');
 	my ($batches) = page_blocks('doc/reference/node.md', 'js');
 
 	my $sql = reader_database('batches');

@@ -161,7 +161,7 @@ case 'jobs that fail' => sub {
 	job('f', 'Thread.exit');
 	ends_with('a a b b b c d e e e f', 'b d f');
 	like(reason('d'), qr/^Exception: never .*script\.rb/s, 'a reason may have any bytes, and has the backtrace');
-	$db->value((page_blocks('doc/howto/ruby.md', 'sql'))[0]{code});
+	$db->value((page_blocks('doc/howto/rails.md', 'sql'))[0]{code});
 	ends_with('a a b b b b c d d e e e f f', 'b d f');
 };
 

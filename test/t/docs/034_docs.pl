@@ -23,7 +23,7 @@ my @options = slurp_doc('doc/reference/options.md') =~ /^\| `(\w+)` \|.*$/mg;
 is(join(', ', @options), $hint, 'doc/reference/options.md has every option of a queue');
 
 page_database($node, 'shop');
-page_sql_ok($node, 'shop', 'doc/tutorial.md', 'app');
+page_sql_ok($node, 'shop', 'doc/sql.md', 'app');
 is($node->safe_psql('shop', 'table sale'), '1|t', "the tutorial's sale is invoiced");
 $node->stop;
 done_testing();

@@ -62,7 +62,7 @@ is(as_app(q{select payload, reason, acked from qlog_dead_letters join qlog_stat_
 	'1|poison: bad|2', 'only the poison message is a dead letter');
 page_sql_ok($node, 'shop', "doc/operations/$_.md", 'watcher') foreach qw(disk going-live memory);
 
-page_sql_ok($node, 'shop', 'doc/security.md', 'app');
+page_sql_ok($node, 'shop', 'doc/operations/security.md', 'app');
 $node->safe_psql('shop', q{select queue_push('mail', '"hello"')}, extra_params => [qw(-U web)]);
 is($node->safe_psql('shop', q{select payload, queue_ack(lease_id) from queue_pop('mail')}, extra_params => [qw(-U worker)]),
 	'"hello"|1', "with the page's grants, one role pushes and the other consumes");

@@ -12,7 +12,7 @@ use Test::More;
 my $inputs = $ENV{TEST_INPUTS} or die 'TEST_INPUTS is not set';
 my $node = QlogNode->started('main', conf => ['fsync = off']);
 my $renewed = PostgreSQL::Test::Utils::tempdir;
-my @pages = map { "doc/reference/$_.md" } qw(push consume queue-views queues handlers server);
+my @pages = map { "doc/reference/$_.md" } qw(push consume views queues handlers server);
 my @pages_of_jobs = map { "doc/reference/$_.md" } qw(outcomes flows steps jobs);
 
 $node->sql('create extension qlog_jobs');

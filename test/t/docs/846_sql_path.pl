@@ -1,4 +1,4 @@
-# The test of doc/howto/testing.md has stable output, and the whole worker of doc/howto/sql-worker.md does what the page says.
+# The test of doc/howto/testing.md has stable output, and the whole worker of doc/howto/other-languages.md does what the page says.
 # Needs: python3-psycopg
 
 use strict;
@@ -35,7 +35,7 @@ page_database($node, 'shop');
 page_sql_ok($node, 'shop', "doc/howto/$_.md", 'app') foreach qw(outcomes sql-worker);
 {
 	local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE)} = ($node->host, $node->port, 'app', 'shop');
-	$worker = IPC::Run::start([ 'python3', '-c', (page_blocks('doc/howto/sql-worker.md', 'python'))[0]{code} ], '<', '/dev/null');
+	$worker = IPC::Run::start([ 'python3', '-c', (page_blocks('doc/howto/other-languages.md', 'python'))[0]{code} ], '<', '/dev/null');
 }
 ok($node->poll_query_until('shop', q{select string_agg(state || attempt, '') = 'dead3' from qlog_messages where queue = 'shipping'}),
 	'the bad order is a dead letter after three attempts');

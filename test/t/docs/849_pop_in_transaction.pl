@@ -1,4 +1,4 @@
-# The worker of doc/howto/sql-worker.md that pops in its job's transaction keeps the reason of a failure, and waits after a lost worker.
+# The worker of doc/howto/other-languages.md that pops in its job's transaction keeps the reason of a failure, and waits after a lost worker.
 # Needs: python3-psycopg
 
 use strict;
@@ -9,7 +9,7 @@ use QlogNode;
 use QlogPage;
 use Test::More;
 
-my $page = 'doc/howto/sql-worker.md';
+my $page = 'doc/howto/other-languages.md';
 my $node = QlogNode->started('main', extension => 0, conf => ['fsync = off']);
 my $worker;
 

@@ -1,4 +1,4 @@
-# Rules of the reference and of doc/contract.md that no example shows. Each subtest tries one rule on a queue of its own.
+# Rules of the reference and of doc/reference/guarantees.md that no example shows. Each subtest tries one rule on a queue of its own.
 
 use strict;
 use warnings;

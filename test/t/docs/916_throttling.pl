@@ -1,4 +1,4 @@
-# The SQL of doc/howto/throttling.md does what it says. Its recipe for a slow rate holds with concurrent workers, of which one dies.
+# The SQL of doc/howto/order-and-limits.md does what it says. Its recipe for a slow rate holds with concurrent workers, of which one dies.
 # Needs: python3-psycopg
 #
 # Each worker is a session that runs the page's own pop. In each round, all idle workers pop at the same time.
@@ -14,7 +14,7 @@ use QlogPage;
 use QlogWire;
 use Test::More;
 
-my $page = 'doc/howto/throttling.md';
+my $page = 'doc/howto/order-and-limits.md';
 my ($batch_by_time, $debounce, $make_calls, $pop_call) = grep { /window_end|pop_in_turn/ } map { $_->{code} } page_blocks($page, 'sql');
 my $node = QlogNode->started('main', extension => 0, conf => ['fsync = off']);
 my $runner;

@@ -1,4 +1,4 @@
-# The statements of doc/howto/sql-worker.md work with postgres.js, which converts each value by the type that the server expects.
+# The statements of doc/howto/other-languages.md work with postgres.js, which converts each value by the type that the server expects.
 # Needs from npm: postgres@4.4.0 postgres-3@npm:postgres@3.4.12
 
 use strict;
@@ -10,7 +10,7 @@ use QlogPage;
 use Test::More;
 
 my $node = QlogNode->started('main', extension => 0, conf => ['fsync = off']);
-my $page = 'doc/howto/sql-worker.md';
+my $page = 'doc/howto/other-languages.md';
 
 foreach my $driver (qw(postgres-3 postgres))
 {

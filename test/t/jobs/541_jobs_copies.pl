@@ -1,4 +1,4 @@
-# The SQL of doc/howto/outcomes.md runs, and outcomes and flows survive a dump, a clone and a move of qlog to another schema.
+# The SQL of doc/howto/results.md runs, and outcomes and flows survive a dump, a clone and a move of qlog to another schema.
 
 use strict;
 use warnings;
@@ -17,7 +17,7 @@ my $dir = PostgreSQL::Test::Utils::tempdir;
 sub as_app { my ($database, $sql) = @_; return $node->safe_psql($database, "set role app; set search_path = qlog; set client_min_messages = error;\n$sql"); }
 
 page_database($node, 'shop');
-page_sql_ok($node, 'shop', 'doc/howto/outcomes.md', 'app');
+page_sql_ok($node, 'shop', 'doc/howto/results.md', 'app');
 my $photo = as_app('shop', q{select message_id from job_outcomes where result->>'file' = '7.png'});
 my $as_web = sub { return ($node->psql('shop', "set role web; $_[0]"))[ $_[1] ] };
 is($as_web->("select state, result from public.thumbnail_status('$photo')", 1), 'done|{"file": "7.png"}', 'the web tier reads a status through its function');

@@ -1,4 +1,4 @@
-# On a file system that lacks something, qlog works or says what is missing (doc/operations/disk.md).
+# On a file system that lacks something, qlog works or says what is missing (doc/operations/memory-and-disk.md).
 # A preloaded library imitates the traits that the variable TRAITS lists.
 
 use strict;

@@ -1,4 +1,4 @@
-"""A back end for Django's tasks, and an app with its commands. See doc/howto/django-tasks.md."""
+"""A back end for Django's tasks, and an app with its commands. See doc/howto/django.md."""
 
 from .atomicity import atomic_task, non_atomic_task
 from .backend import Backend
