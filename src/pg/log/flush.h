@@ -12,9 +12,6 @@
 /* The seq of the newest sequenced entry.  Takes the state lock, shared, for a moment. */
 extern uint64 qlog_newest_seq(void);
 
-/* Return the seq up to which all entries are settled. Takes the state lock, shared. */
-extern uint64 qlog_settled_seq(void);
-
 /* Write all entries up to seq to the files, without syncing them.  Raises 58030 on failure. */
 extern void qlog_write(uint64 seq);
 
