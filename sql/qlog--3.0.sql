@@ -1309,7 +1309,7 @@ Errors: 55000 (nothing to adopt), 42704 (a database or role is missing), 22023 (
   map), 42501 (not a superuser), 53200, XX001.';
 REVOKE ALL ON FUNCTION qlog_adopt(boolean, jsonb, jsonb) FROM PUBLIC;
 
--- This table stands for the messages in dumps, and src/pg/dump_messages/filter.h explains its filter. It must be logged, or the dump
+-- This table stands for the messages in dumps, and src/pg/dump/filter.h explains its filter. It must be logged, or the dump
 -- of a standby would skip it. The library checks the privileges on each queue. Reading '{}' as an array of qlog_role loads the library
 -- where it is not preloaded.
 CREATE TABLE qlog_dumped_messages (
@@ -1321,7 +1321,7 @@ COMMENT ON TABLE qlog_dumped_messages IS
 Inserting the rows of a dump restores their queues, and TRUNCATE empties the queues.';
 GRANT SELECT, INSERT, DELETE ON qlog_dumped_messages TO PUBLIC;
 
--- Column 11 comes in hexadecimal, and each message has the columns 1, 3, 4, 6 and 8 (src/pg/dump_messages/batch.h).
+-- Column 11 comes in hexadecimal, and each message has the columns 1, 3, 4, 6 and 8 (src/pg/dump/batch.h).
 SELECT pg_catalog.pg_extension_config_dump('qlog_dumped_messages', pg_catalog.format(
     'UNION ALL SELECT %s FROM (SELECT pg_catalog.string_to_array(pg_catalog.set_config(''qlog.dumped_messages'', ''rows'', true), pg_catalog.chr(2)) AS c '
     'FROM (SELECT pg_catalog.generate_series(1, pg_catalog.set_config(''qlog.dumped_messages'', pg_catalog.concat(''qlog '', round, '

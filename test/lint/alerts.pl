@@ -20,7 +20,7 @@ sub codes_in_source
 	return (map { /"([a-z_]+)"/g } map { s/\w+\(.*//sr } @calls),
 	  $source =~ /\.code = "(\w+)"/g,
 	  $source =~ /^\t\{"(\w+)", "qlog_\w+",$/mg,
-	  map { "limit_$_" } text_of('src/pg/message/limit_walk.h') =~ /^\tRESOURCE\(\w+, "(\w+)"/mg;
+	  map { "limit_$_" } text_of('src/pg/figures/limit_walk.h') =~ /^\tRESOURCE\(\w+, "(\w+)"/mg;
 }
 
 # The codes that the reference of the view explains. They reveal a finding that the source adds in some new way.

@@ -98,7 +98,7 @@ reason_visit_row(void *context, const uint8_t *key, size_t key_len, const uint8_
 	return QC_OK;
 }
 
-/* Read a flight's reason as src/pg/message/failure.c does: from the buffer, or else from the store. */
+/* Read a flight's reason as src/pg/group/failure.c does: from the buffer, or else from the store. */
 static ReasonText
 reason_read(Node *node, const QcFlight *flight)
 {

@@ -2,7 +2,7 @@
  * sim_exhausted.c
  *		Messages of a simulated server that have come back too often go to the dead letters.
  *
- * The steps of src/pg/worker/exhausted.c and pg/message/dead_letter.c, one message at a time.
+ * The steps of src/pg/worker/exhausted.c and pg/answer/dead_letter.c, one message at a time.
  */
 #include "sim_server.h"
 

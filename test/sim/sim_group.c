@@ -3,7 +3,7 @@
  *		Clients of a simulated server change consumer groups and purge; pops look at partitions that their group has not looked
  *		at.
  *
- * The steps of src/pg/sql/group.c, pg/sql/group_alter.c, pg/sql/purge.c and pg/message/group.c.
+ * The steps of src/pg/subscribe/group.c, pg/subscribe/group_alter.c, pg/sql/purge.c and pg/group/group.c.
  */
 #include "sim_server.h"
 

@@ -87,7 +87,7 @@ read_message(SimProc *p, const SimPlace *place, bool anew, QcMessage *message, i
 	return status;
 }
 
-/* As src/pg/message/fetch.c: what is not where it was noted is looked for again, as long as files change. */
+/* As src/pg/read/fetch.c: what is not where it was noted is looked for again, as long as files change. */
 static bool
 find_message(SimProc *p, const SimPlace *place, QcMessage *message, int64_t *created_at)
 {

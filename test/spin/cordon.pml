@@ -1,6 +1,6 @@
 /*
  * cordon.pml
- *		A model of a purge beside transactions that lock messages (src/pg/message/lockers.c, rule C17).
+ *		A model of a purge beside transactions that lock messages (src/pg/change/lockers.c, rule C17).
  *
  * The purge's scope has the messages 0 and 1. Each locker takes two locks that no other locker wants, and may roll
  * back to a savepoint. The purge looks at one message in each step, as its walk does in slices.

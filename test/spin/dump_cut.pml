@@ -1,6 +1,6 @@
 /*
  * dump_cut.pml
- *		A model of the cut of a dump (src/pg/shared/dump_cut.c, rule D1).
+ *		A model of the cut of a dump (src/pg/files/dump_cut.c, rule D1).
  *
  * A joint transaction writes a row and pushes. A second session reads that row and then commits queue-only work, and a
  * consumer takes the pushed message. The entries up to the cut must include the push if the dump's snapshot sees the

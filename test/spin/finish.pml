@@ -1,6 +1,6 @@
 /*
  * finish.pml
- *		A model of the lock on messages, and of deletes and reschedules (src/pg/message/lock.c, rules C17 and C20).
+ *		A model of the lock on messages, and of deletes and reschedules (src/pg/change/lock.c, rules C17 and C20).
  *
  * One message begins in the delay side queue. Each move gives it a new place: even places are delayed,
  * and odd ones lie in the partition. Another message stands behind place 1. Two transactions lock the

@@ -1,6 +1,6 @@
 /*
  * numbers.pml
- *		A model of the counter of a numbered queue (src/pg/message/numbers.h, rule C18).
+ *		A model of the counter of a numbered queue (src/pg/push/numbers.h, rule C18).
  *
  * Two clients draw numbers, log them in any order, and commit or roll back. A checkpoint copies the
  * counter. A crash keeps the durable prefix of the log, and ends all transactions. Compile-time choice:

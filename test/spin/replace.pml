@@ -1,6 +1,6 @@
 /*
  * replace.pml
- *		A model of pushes that replace the message with their dedup id (src/pg/message/finish_commit.c, rule C19).
+ *		A model of pushes that replace the message with their dedup id (src/pg/change/finish_commit.c, rule C19).
  *
  * Two transactions replace, and may have locked the first message in an earlier statement. A third deletes that
  * message and pushes the id again. Each may roll back. A consumer pops and acknowledges meanwhile, and never

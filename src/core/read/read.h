@@ -31,7 +31,7 @@ typedef struct QcReadIndex
 	size_t		cap;
 } QcReadIndex;
 
-/* A reader's private cache: the last record, a few file indexes, and scratch buffers. pg/message/kept_records.c exchanges the record. */
+/* A reader's private cache: the last record, a few file indexes, and scratch buffers. pg/read/kept_records.c exchanges the record. */
 typedef struct QcReadCache
 {
 	QcFiles    *files;

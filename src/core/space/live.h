@@ -14,7 +14,7 @@
  * the records again (core/recover/dedup_rebuild.h). A file's index does not hold the ids, so the
  * answer for such a record is QC_LIVE_ASK.
  *
- * The caller holds the state lock, at least shared. This room and pg/message/fetch.c call in.
+ * The caller holds the state lock, at least shared. This room and pg/read/fetch.c call in.
  */
 #ifndef QC_SPACE_LIVE_H
 #define QC_SPACE_LIVE_H

@@ -3,7 +3,7 @@
  *		Holding a queue still while it is copied, and remembering the queue that replaced it.
  *
  * A queue that was not replicated begins to travel as a new queue with the same name, its
- * successor (pg/message/replace.h). Nothing here is logged or stored: a crash ends the transaction
+ * successor (pg/replace/replace.h). Nothing here is logged or stored: a crash ends the transaction
  * that copies, and every session that knew the old id. The caller holds the state lock,
  * exclusively for a change.
  */

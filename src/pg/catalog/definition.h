@@ -2,7 +2,7 @@
  * definition.h
  *		The definition of a queue, as the calls of SQL functions that recreate it without messages.
  *
- * queue_definitions() prints these calls, and a restore makes them (pg/sql/dump.c).
+ * queue_definitions() prints these calls, and a restore makes them (pg/dump/dump.c).
  */
 #ifndef QLOG_CATALOG_DEFINITION_H
 #define QLOG_CATALOG_DEFINITION_H

@@ -5,7 +5,7 @@
  * There are three kinds of move:
  *
  * - A clone of a template has rows with the origin of another database. Its queues start empty.
- * - A dump or a subscription inserts rows. The trigger (pg/sql/dump.c) creates the queues and notes
+ * - A dump or a subscription inserts rows. The trigger (pg/dump/dump.c) creates the queues and notes
  *	 where their messages are. The first use warns, and the messages can be imported at any time.
  * - After pg_upgrade, rows have the origin of this database and of another directory. That directory
  *	 can only be adopted as a whole, so the queues are stranded: no queue is created in the database

@@ -13,7 +13,7 @@
 #define QLOG_DAMAGE_UNREADABLE_H
 
 #include "pg/xact/stage.h"
-#include "pg/message/fetch.h"
+#include "pg/read/fetch.h"
 
 /* One unreadable message. */
 typedef struct QlogUnreadableItem

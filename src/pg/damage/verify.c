@@ -15,7 +15,7 @@
 #include "pg/base/stop.h"
 #include "pg/log/flush.h"
 #include "pg/damage/damage.h"
-#include "pg/message/fetch.h"
+#include "pg/read/fetch.h"
 #include "pg/files/logfiles.h"
 #include "pg/files/open_files.h"
 #include "pg/files/sleepers.h"

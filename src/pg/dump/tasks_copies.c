@@ -23,7 +23,7 @@
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/task_flag.h"
 #include "pg/catalog/tasks.h"
-#include "pg/message/group.h"
+#include "pg/group/group.h"
 
 PG_FUNCTION_INFO_V1(qlog_guard_work);
 

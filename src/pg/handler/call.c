@@ -38,7 +38,7 @@
 #include "pg/handler/missing_jobs.h"
 #include "pg/handler/search_path.h"
 #include "pg/jobs/tables.h"
-#include "pg/message/nack.h"
+#include "pg/answer/nack.h"
 #include "pg/shared/calls.h"
 #include "pg/shared/registry.h"
 #include "pg/xact/stage_finish.h"

@@ -6,8 +6,8 @@
 #define QLOG_HANDLER_CALL_H
 
 #include "pg/handler/prepare.h"
-#include "pg/message/pop_take.h"
-#include "pg/message/run.h"
+#include "pg/pop/pop_take.h"
+#include "pg/answer/run.h"
 
 #include "utils/uuid.h"
 

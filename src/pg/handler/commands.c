@@ -22,7 +22,7 @@
 #include "pg/handler/search_path.h"
 #include "pg/handler/transaction.h"
 #include "pg/handler/trust.h"
-#include "pg/message/group.h"
+#include "pg/group/group.h"
 #include "pg/shared/gate.h"
 
 #define WORKERS_MAX 1000

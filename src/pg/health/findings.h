@@ -9,7 +9,7 @@
 
 #include "nodes/pg_list.h"
 
-#include "pg/message/stat_copy.h"
+#include "pg/figures/stat_copy.h"
 
 typedef enum Severity
 {

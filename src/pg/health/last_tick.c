@@ -14,7 +14,7 @@
 #include "pg/catalog/acl.h"
 #include "pg/catalog/extension.h"
 #include "pg/catalog/longer_form.h"
-#include "pg/message/dead_letter.h"
+#include "pg/answer/dead_letter.h"
 #include "pg/scan/backlog.h"
 #include "pg/shared/gate.h"
 #include "pg/timetable/timetable.h"

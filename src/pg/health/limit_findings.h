@@ -6,7 +6,7 @@
 #define QLOG_HEALTH_LIMIT_FINDINGS_H
 
 #include "pg/health/findings.h"
-#include "pg/message/limit_walk.h"
+#include "pg/figures/limit_walk.h"
 
 /* QlogLimitVisitor for a Health: judge a resource, unless the role may not see its queue. */
 extern void qlog_health_judge_limit(void *context, const QlogLimit *limit);

@@ -11,7 +11,7 @@
 #include "postgres.h"
 
 #include "pg/base/row.h"
-#include "pg/message/lease.h"
+#include "pg/answer/lease.h"
 #include "pg/scan/backlog.h"
 
 /* Find a function of qlog_jobs in its own schema, or return InvalidOid. */

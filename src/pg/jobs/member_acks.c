@@ -12,8 +12,8 @@
 #include "pg/base/row.h"
 #include "pg/catalog/jobs_version.h"
 #include "pg/jobs/outcomes.h"
-#include "pg/message/lease.h"
-#include "pg/message/members.h"
+#include "pg/answer/lease.h"
+#include "pg/answer/members.h"
 #include "pg/shared/shmem.h"
 #include "pg/xact/claims.h"
 

@@ -1,6 +1,6 @@
 /*
  * member_acks.h
- *		Ending the members of flows that were acknowledged without an outcome (pg/message/members.h).
+ *		Ending the members of flows that were acknowledged without an outcome (pg/answer/members.h).
  *
  * This waits until PRE_COMMIT. So a worker that only acknowledges has changed no rows when its ack is checked for a miss,
  * and a savepoint that is rolled back costs nothing.

@@ -1,6 +1,6 @@
 /*
  * change.h
- *		Deleting and rescheduling messages by their numbers (pg/message/finish.h).
+ *		Deleting and rescheduling messages by their numbers (pg/change/finish.h).
  *
  * A request is for the default group. A delayed or uncommitted message is shared by all groups, and so
  * changes for all of them.
@@ -8,7 +8,7 @@
 #ifndef QLOG_PGMQ_CHANGE_H
 #define QLOG_PGMQ_CHANGE_H
 
-#include "pg/message/finish.h"
+#include "pg/change/finish.h"
 #include "pg/pgmq/record.h"
 
 /*

@@ -9,7 +9,7 @@
 #ifndef QLOG_PGMQ_DISPLACED_H
 #define QLOG_PGMQ_DISPLACED_H
 
-#include "pg/message/pop_take.h"
+#include "pg/pop/pop_take.h"
 #include "pg/pgmq/record.h"
 
 /* The lowest numbers of a partition's displaced messages, or PG_UINT64_MAX. */

@@ -7,7 +7,7 @@
 #include "miscadmin.h"
 
 #include "pg/log/flush.h"
-#include "pg/message/group.h"
+#include "pg/group/group.h"
 #include "pg/shared/shmem.h"
 
 #include "core/format/number.h"
@@ -50,7 +50,7 @@ picks_list(const PgmqQueue *queue, PgmqOrder order, uint32 wanted, PgmqPicks *pl
 
 /*
  * Note the name of a partition and up to request.batch of its next messages. The caller holds the state lock.
- * Returns false if a locked message was in the way (pg/message/pop_locked.h).
+ * Returns false if a locked message was in the way (pg/pop/pop_locked.h).
  */
 static bool
 picks_note(PgmqPick *pick, QcPopRequest request, QlogPassing *passing)

@@ -9,7 +9,7 @@
 #ifndef QLOG_PGMQ_PICKS_H
 #define QLOG_PGMQ_PICKS_H
 
-#include "pg/message/pop_take.h"
+#include "pg/pop/pop_take.h"
 #include "pg/pgmq/queue.h"
 
 #define PGMQ_PICKS_MAX 32

@@ -21,7 +21,7 @@
 
 #include "pg/base/args.h"
 #include "pg/base/compat.h"
-#include "pg/message/group.h"
+#include "pg/group/group.h"
 
 #include "core/format/logfile.h"
 

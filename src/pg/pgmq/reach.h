@@ -12,7 +12,7 @@
 #ifndef QLOG_PGMQ_REACH_H
 #define QLOG_PGMQ_REACH_H
 
-#include "pg/message/pop_take.h"
+#include "pg/pop/pop_take.h"
 #include "pg/pgmq/search.h"
 
 /* How to take some messages of a partition. */

@@ -7,7 +7,7 @@
 #include "utils/memutils.h"
 
 #include "pg/base/times.h"
-#include "pg/message/group.h"
+#include "pg/group/group.h"
 #include "pg/pgmq/picks.h"
 #include "pg/pgmq/record.h"
 #include "pg/shared/shmem.h"

@@ -15,7 +15,7 @@
 #include "utils/memutils.h"
 #include "utils/rel.h"
 
-#include "pg/message/numbers.h"
+#include "pg/push/numbers.h"
 #include "pg/pgmq/change.h"
 #include "pg/pgmq/notify.h"
 #include "pg/pgmq/send.h"

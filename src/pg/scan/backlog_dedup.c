@@ -8,7 +8,7 @@
 
 #include "lib/qunique.h"
 
-#include "pg/message/search.h"
+#include "pg/read/search.h"
 #include "pg/shared/shmem.h"
 
 #include "core/delivery/volume.h"

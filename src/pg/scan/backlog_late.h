@@ -11,7 +11,7 @@
 #ifndef QLOG_SCAN_BACKLOG_LATE_H
 #define QLOG_SCAN_BACKLOG_LATE_H
 
-#include "pg/message/copies.h"
+#include "pg/group/copies.h"
 
 #define QLOG_LATE_ALL_GROUPS 255
 

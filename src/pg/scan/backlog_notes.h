@@ -8,9 +8,9 @@
 #ifndef QLOG_SCAN_BACKLOG_NOTES_H
 #define QLOG_SCAN_BACKLOG_NOTES_H
 
-#include "pg/message/copies.h"
-#include "pg/message/dead_walk.h"
-#include "pg/message/delayed.h"
+#include "pg/group/copies.h"
+#include "pg/group/dead_walk.h"
+#include "pg/read/delayed.h"
 
 /* The values that a column may have, sorted by qlog_name_compare. Ids count as names of 16 bytes. */
 typedef struct QlogChoice

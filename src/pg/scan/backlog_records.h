@@ -8,7 +8,7 @@
 #ifndef QLOG_SCAN_BACKLOG_RECORDS_H
 #define QLOG_SCAN_BACKLOG_RECORDS_H
 
-#include "pg/message/fetch.h"
+#include "pg/read/fetch.h"
 #include "pg/scan/page.h"
 
 typedef struct QlogRecords QlogRecords;

@@ -10,7 +10,7 @@
 #ifndef QLOG_SCAN_TIME_RUNS_H
 #define QLOG_SCAN_TIME_RUNS_H
 
-#include "pg/message/fetch.h"
+#include "pg/read/fetch.h"
 #include "pg/scan/page.h"
 
 #define QLOG_TIME_RUNS 4		/* of one partition; shorter ones are forgotten */

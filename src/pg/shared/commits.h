@@ -4,7 +4,7 @@
  *
  * A message does not name its transaction, but its record has the seq of its entry. One ring maps recent
  * seqs to transaction ids, in the order of settling. Another lists the entries that moved due messages. Neither
- * is stored, since no snapshot outlives the server. The state lock guards them, and pg/message/mvcc.h reads them.
+ * is stored, since no snapshot outlives the server. The state lock guards them, and pg/read/mvcc.h reads them.
  */
 #ifndef QLOG_SHARED_COMMITS_H
 #define QLOG_SHARED_COMMITS_H

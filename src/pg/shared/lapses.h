@@ -2,7 +2,7 @@
  * lapses.h
  *		A ring of the messages that recent leases held when they ended against the will of their workers.
  *
- * A late answer looks its messages up here (pg/message/late_answer.h). The ring is neither logged nor
+ * A late answer looks its messages up here (pg/answer/late_answer.h). The ring is neither logged nor
  * stored, and the newest run replaces the oldest. An answer whose lease is forgotten counts as a miss,
  * so forgetting never lets work commit twice. The caller holds the state lock, exclusively for a change.
  *

@@ -17,8 +17,8 @@
 
 #include "pg/catalog/lookup.h"
 #include "pg/jobs/jobs.h"
-#include "pg/message/dead_walk.h"
-#include "pg/message/group.h"
+#include "pg/group/dead_walk.h"
+#include "pg/group/group.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 

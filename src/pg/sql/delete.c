@@ -12,9 +12,9 @@
 
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/record.h"
-#include "pg/message/finish.h"
-#include "pg/message/lease.h"
-#include "pg/message/run.h"
+#include "pg/change/finish.h"
+#include "pg/answer/lease.h"
+#include "pg/answer/run.h"
 #include "pg/shared/gate.h"
 
 /* Arguments. */

@@ -13,7 +13,7 @@
 #include "pg/base/row.h"
 #include "pg/base/stop.h"
 #include "pg/jobs/jobs.h"
-#include "pg/message/group.h"
+#include "pg/group/group.h"
 #include "pg/scan/backlog.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"

@@ -16,7 +16,7 @@
 #include "pg/catalog/list.h"
 #include "pg/log/flush.h"
 #include "pg/base/times.h"
-#include "pg/message/fetch.h"
+#include "pg/read/fetch.h"
 #include "pg/files/backup.h"
 #include "pg/shared/gate.h"
 #include "pg/files/io.h"

@@ -13,7 +13,7 @@
 #include "pg/catalog/extension.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
-#include "pg/message/copies.h"
+#include "pg/group/copies.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 

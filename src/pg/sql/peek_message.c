@@ -13,10 +13,10 @@
 
 #include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
-#include "pg/message/columns.h"
-#include "pg/message/copies.h"
-#include "pg/message/dead_walk.h"
-#include "pg/message/group.h"
+#include "pg/read/columns.h"
+#include "pg/group/copies.h"
+#include "pg/group/dead_walk.h"
+#include "pg/group/group.h"
 #include "pg/shared/gate.h"
 
 /* Arguments. */

@@ -5,7 +5,7 @@
 #ifndef QLOG_SQL_POP_READ_H
 #define QLOG_SQL_POP_READ_H
 
-#include "pg/message/pop_take.h"
+#include "pg/pop/pop_take.h"
 
 /* Add a message to a result. It must not read another one. */
 typedef void (*QlogPopEmit) (void *context, const QlogLocation *loc, const QcMessage *message, int64 created_at,

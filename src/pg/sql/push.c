@@ -18,7 +18,7 @@
 #include "pg/catalog/longer_form.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
-#include "pg/message/numbers.h"
+#include "pg/push/numbers.h"
 #include "pg/shared/gate.h"
 
 PG_FUNCTION_INFO_V1(queue_push_text);

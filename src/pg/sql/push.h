@@ -5,7 +5,7 @@
 #ifndef QLOG_SQL_PUSH_H
 #define QLOG_SQL_PUSH_H
 
-#include "pg/message/message.h"
+#include "pg/push/message.h"
 
 /* Arguments of queue_push. */
 enum

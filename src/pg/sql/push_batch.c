@@ -19,7 +19,7 @@
 #include "pg/catalog/longer_form.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
-#include "pg/message/message.h"
+#include "pg/push/message.h"
 #include "pg/shared/gate.h"
 
 #include "core/base/json.h"

@@ -23,7 +23,7 @@
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
 #include "pg/catalog/row_trigger.h"
-#include "pg/message/message.h"
+#include "pg/push/message.h"
 #include "pg/shared/gate.h"
 
 #include "core/format/logfile.h"

@@ -11,7 +11,7 @@
 #include "pg/base/row.h"
 #include "pg/catalog/acl.h"
 #include "pg/catalog/lookup.h"
-#include "pg/message/limit_walk.h"
+#include "pg/figures/limit_walk.h"
 #include "pg/shared/gate.h"
 #include "pg/view/asked.h"
 

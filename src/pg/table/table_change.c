@@ -19,8 +19,8 @@
 
 #include "pg/base/acting.h"
 #include "pg/base/times.h"
-#include "pg/message/finish.h"
-#include "pg/message/ttl.h"
+#include "pg/change/finish.h"
+#include "pg/group/ttl.h"
 #include "pg/shared/gate.h"
 #include "pg/table/table.h"
 #include "pg/xact/paged.h"

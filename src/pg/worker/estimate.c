@@ -12,7 +12,7 @@
 #include "utils/memutils.h"
 
 #include "pg/base/times.h"
-#include "pg/message/group.h"
+#include "pg/group/group.h"
 #include "pg/shared/shmem.h"
 #include "pg/shared/snapshot.h"
 #include "pg/worker/duty.h"

@@ -20,7 +20,7 @@
 #include "pg/log/append.h"
 #include "pg/log/flush.h"
 #include "pg/log/heartbeat.h"
-#include "pg/message/position.h"
+#include "pg/read/position.h"
 #include "pg/shared/in_use.h"
 #include "pg/worker/duty.h"
 

@@ -11,7 +11,7 @@
 #ifndef QLOG_WORKER_RETENTION_FRAMES_H
 #define QLOG_WORKER_RETENTION_FRAMES_H
 
-#include "pg/message/fetch.h"
+#include "pg/read/fetch.h"
 
 /* The two kinds of messages that a queue keeps. */
 typedef enum QlogKeptKind

@@ -12,7 +12,7 @@
 
 #include "pg/base/settings.h"
 #include "pg/base/times.h"
-#include "pg/message/stat_copy.h"
+#include "pg/figures/stat_copy.h"
 #include "pg/files/disk.h"
 #include "pg/files/history_file.h"
 #include "pg/shared/latency.h"

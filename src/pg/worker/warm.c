@@ -12,7 +12,7 @@
 
 #include "pg/log/flush.h"
 #include "pg/base/times.h"
-#include "pg/message/fetch.h"
+#include "pg/read/fetch.h"
 #include "pg/worker/worker.h"
 
 #include "core/read/warm.h"

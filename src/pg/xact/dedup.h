@@ -2,7 +2,7 @@
  * dedup.h
  *		Recognizing known dedup ids at the push, and claiming new ones.
  *
- * Callers: pg/message/message.c at the push, twin.c and xact.c at the end of the transaction.
+ * Callers: pg/push/message.c at the push, twin.c and xact.c at the end of the transaction.
  */
 #ifndef QLOG_XACT_DEDUP_H
 #define QLOG_XACT_DEDUP_H

@@ -3,7 +3,7 @@
  *		The deletes and reschedules that the current transaction has asked for.
  *
  * A request names a message that the transaction has locked, and what is to become of it. All requests
- * together decide the effects, so pg/message/finish_commit.c makes these only at PRE_COMMIT. Requests are never
+ * together decide the effects, so pg/change/finish_commit.c makes these only at PRE_COMMIT. Requests are never
  * changed: a later one overrides an earlier one, so a rollback just cuts the list.
  */
 #ifndef QLOG_XACT_STAGE_FINISH_H
@@ -29,9 +29,9 @@ typedef struct QlogFinish
 	bool		addressed:1;	/* the message is for this group alone, and others pass over it */
 	bool		reads:1;		/* it stands for a delivery, which only a copy can count */
 	bool		frees_flight:1; /* a withdrawal whose delete frees more memory than its range takes */
-	bool		unlocked:1;		/* the memory had no room for a lock (pg/message/cancel_overflow.h) */
+	bool		unlocked:1;		/* the memory had no room for a lock (pg/change/cancel_overflow.h) */
 	bool		keeps_id:1;		/* a group has finished the message, so a delete frees no dedup id */
-	bool		dies:1;			/* a delete that leaves a dead letter (pg/message/finish_dead.h) */
+	bool		dies:1;			/* a delete that leaves a dead letter (pg/change/finish_dead.h) */
 	bool		traced;
 	bool		withdraws;		/* the message is finished and not locked; only its dedup id is
 								 * freed */

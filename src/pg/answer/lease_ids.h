@@ -1,0 +1,57 @@
+/*
+ * lease_ids.h
+ *		A session's cache of the message ids of leases.
+ *
+ * An answer names messages by id, but the state knows only their positions. Without this cache
+ * every answer by id would read all messages of its lease. It holds the session's last delivery,
+ * and other leases up to work_mem. A lease never gains messages, so an entry cannot become wrong.
+ *
+ * No lock may be held. A QlogLeaseIds is valid until the next one is stored.
+ */
+#ifndef QLOG_ANSWER_LEASE_IDS_H
+#define QLOG_ANSWER_LEASE_IDS_H
+
+#include "pg/read/fetch.h"
+#include "pg/answer/shared_ids.h"
+
+/* The readable messages of one lease. Some of them may have left it since. */
+typedef struct QlogLeaseIds
+{
+	uint64		lease;
+	uint32		n;
+	bool		sorted;			/* is by_id filled in? */
+	QlogLeasedId *messages;		/* in the order of delivery */
+	const QlogLeasedId **by_id;
+} QlogLeaseIds;
+
+/* Store the n ids (16 bytes each) of a delivery in place of the previous delivery. */
+extern void qlog_lease_remember(uint64 lease, const QlogLocation *locs, const uint8 *ids, uint32 n);
+
+/* Offer the ids of the last delivery to other sessions (shared_ids.h). */
+extern void qlog_lease_ids_share(void);
+
+/*
+ * Find the ids of all n messages of a lease that is not cached, and store them. Those that no pop has shared
+ * are read from the log. Lost and removed messages are then left out, and other read errors are raised.
+ */
+extern QlogLeaseIds *qlog_lease_ids_read(uint64 lease, const QlogLocation *locs, uint32 n);
+
+/* Return the ids of a lease, or NULL if they are not cached. */
+extern QlogLeaseIds *qlog_lease_ids_cached(uint64 lease);
+
+/*
+ * Return the *n messages that have one of the sorted ids, in the order of delivery, as a palloc'ed
+ * array. Redriven copies of a message share its id, so there may be more messages than ids.
+ */
+extern const QlogLeasedId **qlog_lease_ids_match(QlogLeaseIds *known, const uint8 *ids, uint32 nids, uint32 *n);
+
+/* The ids of a uuid[] without NULLs, sorted and palloc'ed: *n times 16 bytes. */
+extern uint8 *qlog_ids_sorted(Datum message_ids, uint32 *n);
+
+/* The index of an id (which may be NULL) among sorted ids; -1 if it is not there. */
+extern int64 qlog_ids_find(const uint8 *id, const uint8 *ids, uint32 nids);
+
+/* Compare two ids, for qsort() and bsearch(). */
+extern int	qlog_ids_compare(const void *a, const void *b);
+
+#endif							/* QLOG_ANSWER_LEASE_IDS_H */

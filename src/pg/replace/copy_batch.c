@@ -1,0 +1,126 @@
+/*
+ * copy_batch.c
+ *		Logging the slices of a queue's copy (see copy_batch.h).
+ */
+#include "pg/replace/copy_batch.h"
+
+#include "miscadmin.h"
+#include "utils/memutils.h"
+
+#include "pg/base/report.h"
+#include "pg/catalog/group_definition.h"
+#include "pg/catalog/lookup.h"
+#include "pg/log/append.h"
+#include "pg/files/disk.h"
+
+#include "core/commit/short_records.h"
+
+#define SLICE_BYTES (1024 * 1024)
+
+QlogCopyBatch *
+qlog_copy_begin(const QlogQueue *queue)
+{
+	QlogCopyBatch *batch = palloc0(sizeof(QlogCopyBatch));
+
+	batch->queue = queue;
+	batch->memory = AllocSetContextCreate(CurrentMemoryContext, "qlog copy slice", ALLOCSET_DEFAULT_SIZES);
+	batch->number = 1;
+	return batch;
+}
+
+/* Log one entry and settle it at once. It need not be durable, because nobody sees the successor. */
+static void
+batch_log(const QcOp *ops, uint32 nops)
+{
+	QcPlan		plan;
+	QcError		err;
+
+	if (nops == 0)
+		return;
+	qc_error_clear(&err);
+	if (qlog_plan_build(&plan, ops, nops, 0, 0, &err) != QC_OK)
+		qlog_report(ERROR, &err, "could not copy a queue");
+	plan.pid = (uint32) MyProcPid;
+	plan.grows = true;
+	qlog_disk_check(&plan);
+	qlog_append_begin(&plan);
+	qlog_append_sequence(&plan);
+	(void) qlog_append_end(&plan);
+	qlog_settle(plan.unsettled, true, 0);
+}
+
+void
+qlog_copy_submit(QlogCopyBatch *batch)
+{
+	MemoryContext caller = MemoryContextSwitchTo(batch->memory);
+
+	batch_log(batch->effects, batch->neffects);
+	batch_log(batch->messages, batch->nmessages);
+	MemoryContextSwitchTo(caller);
+	MemoryContextReset(batch->memory);
+	batch->number++;
+	batch->bytes = batch->weight = batch->neffects = batch->nmessages = 0;
+}
+
+/* Count an operation that is about to be added, after logging the slice if it would not fit. */
+static void
+batch_make_room(QlogCopyBatch *batch, uint32 weight)
+{
+	Assert(weight > 0);
+	if (batch->weight + weight > QLOG_COPY_SLICE || batch->bytes >= SLICE_BYTES)
+		qlog_copy_submit(batch);
+	batch->weight += weight;
+}
+
+QcWriter
+qlog_copy_effect(QlogCopyBatch *batch, QcEffectKind kind, const void *fixed, uint32 nitems, uint32 weight)
+{
+	size_t		size = qc_effect_size(kind, fixed, nitems);
+	QcWriter	w;
+
+	batch_make_room(batch, weight);
+	qc_writer_init(&w, MemoryContextAlloc(batch->memory, size), size);
+	qc_effect_put(&w, kind, fixed, nitems);
+	batch->effects[batch->neffects++] = (QcOp) {.kind = QC_OP_EFFECT, .effect = w.buf, .effect_len = size};
+	return w;
+}
+
+void
+qlog_copy_message(QlogCopyBatch *batch, QcOp op, const QcMessage *message)
+{
+	uint8	   *hash;
+	QcWriter	w;
+
+	batch_make_room(batch, 1);
+	op.frames_len = qc_frame_size(message);
+	hash = MemoryContextAlloc(batch->memory, QC_HASH_SIZE + op.frames_len);
+	qc_frame_hash(message, hash);
+	qc_writer_init(&w, hash + QC_HASH_SIZE, op.frames_len);
+	qc_frame_put(&w, message);
+	op.frames = w.buf;
+	op.hashes = hash;
+	op.count = 1;
+	op.moved = true;			/* exempt from max_bytes */
+	op.queue = batch->queue->id;
+	op.log = batch->queue->log;
+	op.level = qlog_queue_level(batch->queue);
+	op.fair = qc_wants_short_records(&batch->queue->options);
+	batch->messages[batch->nmessages++] = op;
+	batch->bytes += op.frames_len;
+}
+
+void
+qlog_copy_define_groups(QlogCopyBatch *batch, const QlogQueue *successor)
+{
+	List	   *definitions = qlog_group_definitions(successor->id);
+
+	for (int i = 0; i < list_length(definitions); i++)
+	{
+		uint8		options[QC_OPTIONS_ENCODED_MAX];
+		QcGroupAlter alter = qlog_group_alter_effect(successor->id, list_nth(definitions, i), options);
+
+		(void) qlog_copy_effect(batch, QC_EFFECT_GROUP_ALTER, &alter, 0, 1);
+	}
+	if (definitions != NIL)
+		qlog_copy_submit(batch);
+}
