@@ -12,6 +12,7 @@ use Lint;
 use List::Util qw(any sum0 uniq);
 
 my $readme_lines_max = 60;
+my $pg_room_lines_max = 13_000;
 
 # Words that no name may contain, and what to say instead. The files FLOOR, LANES and dirx-*.qdx keep their names, which are part
 # of the format on disk.
@@ -141,6 +142,10 @@ rule('each source file is in a room of doc/internals/architecture.md', grep { !e
 rule('includes name the room', @roomless);
 rule('a room uses only the rooms above it', @upward);
 rule('no files form a circle', @circles);
+rule("no room of pg has more than $pg_room_lines_max lines",
+	grep { my $room = $_; $pg_room_lines_max < sum0 map { text_of($_) =~ tr/\n// } grep { room_of($_) eq $room } @src } grep { m{^pg/} } @rooms);
+rule('only return.h makes or changes a QcReturn',
+	grep { !m{/return\.h$} && code_of($_) =~ /\(QcReturn\)|\bQcReturn\s+\w+ = \{|\bQcReturn\b.*\bhow\.\w+ =[^=]/s } @src);
 rule('each room has a README of a page that names all its files', map { readme_offences($_) } @rooms);
 rule('each README names the rooms that use its room', map { callers_offences($_) } @rooms);
 

@@ -10,7 +10,8 @@ use lib $FindBin::Bin;
 use Lint;
 
 my @pages = grep { /\.md$/ } @tracked;
-my @shipped = grep { m{^(src/|sql/qlog|doc/man/)} && !/\.md$/ } @tracked;
+my %is_released = map { ("sql/$_" => 1) } text_of('test/releases/scripts.sha256') =~ /(\S+)$/mg;    # and so cannot follow a page
+my @shipped = grep { m{^(src/|sql/qlog|doc/man/)} && !/\.md$/ && !$is_released{$_} } @tracked;
 
 # Returns a page without its blocks of code.
 sub prose_of

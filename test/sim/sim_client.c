@@ -3,7 +3,7 @@
  *		Clients of a simulated server: transactions that push, pop, acknowledge, reject, create and drop queues, together
  *		with table changes or without, and roll back now and then.
  *
- * The steps of src/pg/xact/xact.c and pg/log/commit.c.
+ * The steps of src/pg/commit/xact.c and pg/log/commit.c.
  */
 #include "sim_work.h"
 
@@ -320,6 +320,11 @@ stage_leases(SimWork *work)
 
 		if (held->lease == 0)
 			continue;
+		if (sim_inherit(work->client, held))
+		{
+			stage_replies(work, held);
+			continue;
+		}
 		sim_held_refresh(work->p, held);
 		if (held->lease == 0 || held->n == 0)
 			held->lease = 0;

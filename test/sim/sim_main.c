@@ -164,6 +164,8 @@ run_share(const void *argument)
 			   (unsigned long long) totals.prune_crashes);
 	if (totals.dumps > 0)
 		printf("# %llu replays of dumps compared\n", (unsigned long long) totals.dumps);
+	if (totals.inherited > 0)
+		printf("# %llu messages taken by late answers\n", (unsigned long long) totals.inherited);
 	if (totals.beside > 0)
 		printf("# %llu answers beside another commit on their lease\n", (unsigned long long) totals.beside);
 	if (totals.locks > 0)

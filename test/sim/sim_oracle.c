@@ -643,7 +643,7 @@ sim_oracle_popped(SimOracle *o, const SimSeen *seen, uint32_t n, uint64_t moment
 		if (!judge_delivery(o, m, &seen[i], moment, now))
 			return false;
 		m->uses[seen[i].group].spared |= m->purged != 0;
-		if ((i == 0 || seen[i].partition != seen[i - 1].partition) &&
+		if (!seen[i].is_inherited && (i == 0 || seen[i].partition != seen[i - 1].partition) &&
 			(m->partition == 0 ? queue_of_message(o, m)->ordered : !queue_of_message(o, m)->concurrent) &&
 			!judge_order(o, m, seen[i].group))
 			return false;

@@ -8,6 +8,7 @@
 #include "core/delivery/attempt.h"
 #include "core/delivery/cursor.h"
 #include "core/delivery/group.h"
+#include "core/delivery/late.h"
 #include "core/delivery/lease.h"
 #include "core/delivery/pop.h"
 #include "core/delivery/standing.h"
@@ -149,6 +150,7 @@ typedef struct Pop
 	uint32_t	batch;
 	uint64_t	partition;
 	uint64_t	lease;
+	const SimHeld *expired;		/* the lease whose heir this is, or NULL for a pop */
 	bool		may_wait;
 	bool		listed;
 	bool		redelivers;		/* one of its messages has failed before */
@@ -245,6 +247,32 @@ choose_runs(Pop *pop, QcState *st, QcRun *runs)
 	return 0;
 }
 
+/* As src/pg/answer/late_answer.c: choose the messages of an expired lease that are free. */
+static uint32_t
+choose_inherited(Pop *pop, SimProc *p, QcRun *runs)
+{
+	const SimHeld *expired = pop->expired;
+	const QcQueue *queue = qc_queue_by_id(p->server->st, pop->queue);
+	QcLate		late = {.st = p->server->st, .lapses = p->server->lapses, .queue = pop->queue, .pid = p->number, .backend = p->number + 1};
+	uint32_t	nruns = 0;
+
+	if (queue == NULL || !qc_lapses_find(late.lapses, expired->lease, &late.lapsed))
+		return 0;
+	late.default_partition = queue->default_partition_id;
+	late.options = &queue->options;
+	pop->group_id = expired->group_id;
+	for (const SimSpot *spot = expired->damages; spot < expired->damages + expired->n; spot++)
+	{
+		uint32_t	attempt;
+
+		if (qc_lapses_find_held(late.lapses, &late.lapsed, spot->partition, spot->position) != 0 &&
+			qc_late_fate(&late, (QcLatePlace) {spot->partition, spot->position}, &attempt) == QC_FATE_FREE)
+			runs[nruns++] = (QcRun) {.partition = spot->partition, .first = spot->position, .count = 1, .attempt = attempt};
+	}
+	p->world->totals.inherited += nruns;
+	return nruns;
+}
+
 /* SimChoose. */
 static bool
 choose_delivery(void *context, SimProc *p, QcSmallPlan *small)
@@ -253,7 +281,7 @@ choose_delivery(void *context, SimProc *p, QcSmallPlan *small)
 	QcDeliver	deliver = {.lease = pop->lease, .queue = pop->queue,
 		.lease_us = (uint64_t) p->world->config.lease_us};
 	QcRun		runs[SIM_POP_MAX];
-	uint32_t	nruns = choose_runs(pop, p->server->st, runs);
+	uint32_t	nruns = pop->expired != NULL ? choose_inherited(pop, p, runs) : choose_runs(pop, p->server->st, runs);
 	QcWriter	w;
 
 	if (nruns == 0 || qc_lease_by_id(p->server->st, pop->lease) != NULL)
@@ -290,7 +318,12 @@ note_delivery(void *context, SimProc *p)
 		sim_place(st, QC_AT(st, QcPartition, cursor->partition), flight->position, flight->attempt,
 				  &flight->hint, &pop->places[pop->nplaces++]);
 	}
-	(void) sim_oracle_group_gets(p->world->oracle, pop->number, pop->group, QC_AT(st, QcGroup, lease->group)->nleased);
+
+	/* An heir starts no work, so no limit applies to it. A crash may spare the attempt that it continues. */
+	if (pop->expired != NULL)
+		sim_oracle_sliced(p->world->oracle, pop->expired->lease);
+	else
+		(void) sim_oracle_group_gets(p->world->oracle, pop->number, pop->group, QC_AT(st, QcGroup, lease->group)->nleased);
 	pop->moment = sim_oracle_pops(p->world->oracle);
 	qc_wait_popped(st, p->number, QC_AT(st, QcGroup, lease->group), true);
 }
@@ -329,6 +362,7 @@ receive(SimProc *p, const Pop *pop, SimHeld *held)
 		if (sim_read(p, &pop->places[i], &seen[i]))
 		{
 			seen[i].group = pop->group;
+			seen[i].is_inherited = pop->expired != NULL;
 			continue;
 		}
 		pop->client->failed = true;
@@ -386,6 +420,41 @@ wait_and_take(SimProc *p, Pop *pop, uint32_t patience)
 	return taken;
 }
 
+/* Take the lease, and receive its messages in *held. */
+static bool
+take_and_receive(Pop *pop, uint32_t name, uint32_t patience, SimHeld *held)
+{
+	SimClient  *client = pop->client;
+	SimProc    *p = client->p;
+
+	if (!wait_and_take(p, pop, patience))
+	{
+		client->failed |= sim_disk_failed(p);
+		return false;
+	}
+	held->lease = pop->lease;
+	held->own = true;
+	held->name = name;
+	held->queue = pop->number;
+	held->group = pop->group;
+	held->group_id = pop->group_id;
+	held->n = 0;
+	if (!sim_write(p, pop->seq))
+	{
+		sim_broken(p, "writing a delivery");
+		client->failed = true;
+		return false;
+	}
+	client->redelivered |= pop->redelivers;
+	if (pop->redelivers && !client->weak)
+		sim_flush(p, pop->seq);
+	if (!receive(p, pop, held))
+		return false;
+	if (!client->weak)
+		sim_oracle_counted(p->world->oracle, held->delivery, held->lease);
+	return true;
+}
+
 bool
 sim_pop(SimClient *client, uint32_t name, uint32_t group, uint32_t batch, uint64_t partition,
 		uint32_t patience)
@@ -405,32 +474,22 @@ sim_pop(SimClient *client, uint32_t name, uint32_t group, uint32_t batch, uint64
 	pop->batch = batch < SIM_POP_MAX ? batch : SIM_POP_MAX;
 	pop->partition = partition;
 	pop->lease = sim_below(p->world, UINT64_MAX - 1) + 1;
-	if (!wait_and_take(p, pop, patience))
-	{
-		client->failed |= sim_disk_failed(p);
+	return take_and_receive(pop, name, patience, held);
+}
+
+bool
+sim_inherit(SimClient *client, SimHeld *held)
+{
+	SimProc    *p = client->p;
+	Pop		   *pop;
+
+	if (p->server->lapses == NULL || qc_lease_listed(p->server->st, held->lease) != NULL || p->server->queues[held->name] != held->queue ||
+		!take_end_credit(client))
 		return false;
-	}
-	held->lease = pop->lease;
-	held->own = true;
-	held->name = name;
-	held->queue = number;
-	held->group = group;
-	held->group_id = pop->group_id;
-	held->n = 0;
-	if (!sim_write(p, pop->seq))
-	{
-		sim_broken(p, "writing a delivery");
-		client->failed = true;
-		return false;
-	}
-	client->redelivered |= pop->redelivers;
-	if (pop->redelivers && !client->weak)
-		sim_flush(p, pop->seq);
-	if (!receive(p, pop, held))
-		return false;
-	if (!client->weak)
-		sim_oracle_counted(p->world->oracle, held->delivery, held->lease);
-	return true;
+	pop = sim_arena_take(&p->arena, sizeof(Pop));
+	*pop = (Pop) {.client = client, .queue = p->world->oracle->queues[held->queue].id, .number = held->queue, .group = held->group,
+		.batch = held->n, .lease = sim_below(p->world, UINT64_MAX - 1) + 1, .expired = held};
+	return take_and_receive(pop, held->name, 0, held);
 }
 
 void

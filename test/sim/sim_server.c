@@ -406,6 +406,7 @@ sim_server_free(SimServer *server)
 		qs_close(server->store);
 	free(server->batch.bytes);
 	free(server->snapshot);
+	free(server->lapses);
 	qc_reclaim_end(&server->reclaim);
 	give_block(server->state_block);
 	give_block(server->ring_block);

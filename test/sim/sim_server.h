@@ -34,6 +34,7 @@
 #include "core/checkpoint/snapshot.h"
 #include "core/commit/plan.h"
 #include "core/dedup/run_file.h"
+#include "core/delivery/lapses.h"
 #include "core/read/read.h"
 #include "core/recover/recover.h"
 #include "core/space/reclaim.h"
@@ -128,6 +129,7 @@ struct SimServer
 	void	   *state_block;
 	void	   *ring_block;
 	QcState    *st;
+	QcLapses   *lapses;			/* NULL until a lease expires */
 	QcRing	   *ring;
 	QsStore    *store;
 	bool		store_full;		/* pushes are refused */
@@ -383,6 +385,9 @@ typedef struct SimClient
 	bool		weak;			/* the transaction commits asynchronously */
 	bool		redelivered;	/* it has popped a message that had failed before */
 } SimClient;
+
+/* If the lease has expired, let an heir take what a late answer may finish. Returns whether *held is that heir now. */
+extern bool sim_inherit(SimClient *client, SimHeld *held);
 
 /* Take up a committed lease of another client too, as the connections of a runner do. */
 extern void sim_share_lease(SimClient *client);

@@ -158,8 +158,9 @@ typedef struct Expired
  * that is charged in an ordered partition.
  */
 static bool
-put_slice(QcState *st, const QcLease *lease, QcWriter *w)
+put_slice(SimServer *server, const QcLease *lease, QcWriter *w)
 {
+	QcState    *st = server->st;
 	QcPutBack	slice = {.lease = lease->id, .reason = QC_RELEASE_EXPIRED};
 	const QcFlight *last = QC_AT(st, QcFlight, lease->flights.tail);
 	const QcFlight *before = last == NULL ? NULL : QC_AT(st, QcFlight, last->of_lease.prev);
@@ -170,6 +171,7 @@ put_slice(QcState *st, const QcLease *lease, QcWriter *w)
 		return false;
 	partition = QC_AT(st, QcPartition, QC_AT(st, QcCursor, last->cursor)->partition);
 	item = (QcPutBackItem) {partition->id, last->position, 1, !qc_partition_ordered(st, partition), 0};
+	qc_lapses_note_slice(server->lapses, lease, &item, 1);
 	qc_effect_put(w, QC_EFFECT_PUT_BACK, &slice, 1);
 	qc_effect_put_item(w, QC_EFFECT_PUT_BACK, &item);
 	return true;
@@ -192,8 +194,11 @@ put_releases(void *context, SimProc *p, QcSmallPlan *small)
 			lease->deadline > p->world->monotonic)
 			continue;
 		release.messages = lease->nflights;
-		if ((lease->id + p->server->st->seq) % 2 == 0 || !put_slice(p->server->st, lease, &w))
+		if ((lease->id + p->server->st->seq) % 2 == 0 || !put_slice(p->server, lease, &w))
+		{
+			qc_lapses_note_rest(p->server->lapses, lease, QC_LAPSE_EXPIRED, 0);
 			qc_effect_put(&w, QC_EFFECT_RELEASE, &release, 0);
+		}
 		else
 			sim_oracle_sliced(p->world->oracle, lease->id);
 		n++;
@@ -214,6 +219,11 @@ expire_leases(SimProc *p)
 	expired.n = qc_timers_run(p->server->st, p->world->monotonic, expired.ids, EXPIRED_MAX);
 	if (expired.n == 0)
 		return;
+	if (p->server->lapses == NULL)
+	{
+		p->server->lapses = sim_alloc(sizeof(QcLapses));
+		p->server->lapses->st = p->server->st;
+	}
 	small = sim_arena_take(&p->arena, sizeof(QcSmallPlan));
 	qc_plan_small(small, sim_arena_take(&p->arena, QC_SMALL_BUFFER(room)), room);
 	(void) sim_submit(p, small, put_releases, NULL, &expired);

@@ -147,6 +147,7 @@ sim_totals_add(SimTotals *totals, const SimWorld *world, uint64_t steps)
 	totals->twins += world->totals.twins;
 	totals->run_steps += world->totals.run_steps;
 	totals->redrives += world->totals.redrives;
+	totals->inherited += world->totals.inherited;
 	totals->beside += world->totals.beside;
 	totals->locks += world->totals.locks;
 	totals->passes += world->totals.passes;

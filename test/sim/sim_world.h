@@ -95,6 +95,7 @@ typedef struct SimTotals
 	uint64_t	twins;			/* that lookups of dedup ids have found */
 	uint64_t	run_steps;		/* of the worker that writes their runs */
 	uint64_t	redrives;		/* letters */
+	uint64_t	inherited;		/* messages that late answers have taken */
 	uint64_t	beside;			/* answers to a lease that another commit was answering */
 	uint64_t	locks;			/* on messages */
 	uint64_t	passes;			/* times that a pop has dealt with one */

@@ -1,6 +1,6 @@
 /*
  * twin_end.pml
- *		A model of a push that takes a dedup id again (xact_choose_xid in src/pg/xact/xact.c, rule C19).
+ *		A model of a push that takes a dedup id again (xact_choose_xid in src/pg/commit/xact.c, rule C19).
  *
  * Entry 1 ends a message, and entry 2 pushes its dedup id as soon as that end is visible. A crash keeps
  * a prefix of our log and a prefix of the WAL, and a start restores the WAL's entries (R6). Whatever

@@ -73,7 +73,7 @@ static void
 put_off(uint64_t partition, int64_t us, QcCharge charge)
 {
 	QcCursor   *cursor = cursor_of(partition);
-	QcReturn	how = {.delay_us = us, .now = m.now, .monotonic = m.monotonic, .cause = QC_DEAD_NACKED, .charge = (uint8_t) charge};
+	QcReturn	how = {.delay_us = us, .at = {.now = m.now, .monotonic = m.monotonic}, .cause = QC_DEAD_NACKED, .charge = (uint8_t) charge};
 
 	qc_cursor_put_back(m.st, cursor, qc_cursor_take(m.st, cursor, cursor->fetch, 1, false), &how, true);
 	qc_cursor_refresh(m.st, cursor);

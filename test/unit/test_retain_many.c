@@ -129,7 +129,7 @@ deliver(uint64_t partition, uint64_t group, uint32_t count, uint32_t each, QcCha
 {
 	uint32_t	used;
 	QcCursor   *cursor = qc_group_cursor(m.st, qc_group_by_id(m.st, queue_of(1), group), partition_of(partition), false, &used);
-	QcReturn	how = {.delay_us = 365 * QC_DAY, .now = m.now, .monotonic = m.monotonic, .cause = QC_DEAD_NACKED, .charge = (uint8_t) charge};
+	QcReturn	how = {.delay_us = 365 * QC_DAY, .at = {.now = m.now, .monotonic = m.monotonic}, .cause = QC_DEAD_NACKED, .charge = (uint8_t) charge};
 
 	for (uint32_t i = 0; i < count; i++)
 	{

@@ -14,7 +14,6 @@
 #include "core/dir/log_files.h"
 #include "core/format/logfile.h"
 #include "core/state/log.h"
-#include "core/state/partition_hash.h"
 #include "core/state/share.h"
 #include "core/state/table.h"
 #include "core/state/wait.h"

@@ -8,6 +8,7 @@
 #define QC_APPLY_COMMON_H
 
 #include "core/apply/apply.h"
+#include "core/delivery/return.h"
 
 /* Report that the state memory is full, and return QC_FULL. */
 extern QcStatus qc_apply_full(QcError *err);
@@ -34,6 +35,12 @@ qc_apply_note_push(const QcApply *apply, QcQueue *queue, QcPartition *partition)
 	else if (queue->ascends_from == 0 || apply->created_at < queue->last_push)
 		queue->ascends_from = apply->seq;
 	queue->last_push = partition->last_push = apply->created_at;
+}
+
+static inline QcReturnTime
+qc_apply_time(const QcApply *apply)
+{
+	return (QcReturnTime) {.now = apply->created_at, .monotonic = apply->monotonic, .is_replayed = apply->recovering};
 }
 
 #endif							/* QC_APPLY_COMMON_H */

@@ -15,7 +15,6 @@
 #include "pg/log/heartbeat.h"
 #include "pg/answer/lease.h"
 #include "pg/shared/consumers.h"
-#include "pg/shared/lapses.h"
 #include "pg/shared/shmem.h"
 #include "pg/xact/claims.h"
 #include "pg/xact/given_back.h"
@@ -23,42 +22,23 @@
 #include "pg/xact/xact_leases.h"
 
 #include "core/base/search.h"
-#include "core/delivery/flight.h"
-#include "core/delivery/pop.h"
-#include "core/delivery/purge.h"
-#include "core/delivery/ready.h"
+#include "core/delivery/late.h"
+#include "core/delivery/lease.h"
 #include "core/state/acked.h"
-#include "core/state/group_definition.h"
 
 #define LEASE_ID_BITS 57		/* as for a pop */
 #define SLICE QC_SLICE_RUNS		/* messages in one hold of the state lock, each of which may be a
 								 * run */
 
-/* What has become of a message since it left the lease. For the last two, the answer waits. */
-typedef enum Fate
-{
-	FATE_FREE,					/* it is unfinished, and nobody holds it */
-	FATE_ANSWERED,				/* the worker has answered it since */
-	FATE_LOST,					/* somebody else holds it, has finished it or put it off, or
-								 * nothing is known */
-	FATE_LOCKED,				/* another transaction has locked it */
-	FATE_ANSWERING,				/* another transaction has a late answer of this lease for it */
-} Fate;
-
 /* One late answer. */
 typedef struct Late
 {
 	uint64		lease;
-	bool		by_id;
-	QlogLapsed	lapsed;
+	QcLate		judge;
 	QlogQueue	queue;
 	QlogLocation *locs;			/* the messages that are meant, in the order of their delivery */
 	uint32		nlocs;
 	bool		has_missed;		/* a message that may be meant is lost */
-	bool		has_own_heir;	/* an earlier late answer of this transaction has one of them */
-	QlogLocation put_off;		/* the last message that was found to be put off */
-	QcClaimant	locker;			/* for FATE_LOCKED */
-	VirtualTransactionId answerer;	/* for FATE_ANSWERING */
 	uint64		heir;
 	uint32		ninherited;
 } Late;
@@ -85,7 +65,7 @@ late_find_lease(Late *late)
 	bool		is_found;
 
 	qlog_lock_state_shared();
-	is_found = qc_lease_listed(qlog_state, late->lease) == NULL && qlog_lapses_find(late->lease, &late->lapsed);
+	is_found = qc_lease_listed(qlog_state, late->lease) == NULL && qc_lapses_find(&qlog_shared->lapses, late->lease, &late->judge.lapsed);
 	qlog_unlock_state();
 	return is_found;
 }
@@ -100,7 +80,7 @@ late_find_queue(Late *late)
 	uint64		id = 0;
 
 	qlog_lock_state_shared();
-	queue = qc_partition_queue(qlog_state, late->lapsed.first.partition);
+	queue = qc_partition_queue(qlog_state, late->judge.lapsed.first.partition);
 	if (queue != NULL && queue->database == MyDatabaseId && queue->state != QC_QUEUE_DEAD)
 	{
 		id = queue->id;
@@ -111,6 +91,9 @@ late_find_queue(Late *late)
 	if (id == 0 || !qlog_queue_by_id(id, &late->queue))
 		return false;
 	qlog_lease_check_privilege(&late->queue, name);
+	late->judge.queue = id;
+	late->judge.default_partition = late->queue.default_partition;
+	late->judge.options = &late->queue.options;
 	return true;
 }
 
@@ -118,15 +101,15 @@ late_find_queue(Late *late)
 static bool
 late_list_all(Late *late)
 {
-	QlogLapse  *runs = palloc(Min(late->lapsed.first.nheld, QLOG_LAPSES) * sizeof(QlogLapse));
+	QcLapse  *runs = palloc(Min(late->judge.lapsed.first.nheld, QC_LAPSES) * sizeof(QcLapse));
 	uint32		nruns;
 
 	qlog_lock_state_shared();
-	nruns = qlog_lapses_copy_held(&late->lapsed, runs);
+	nruns = qc_lapses_copy_held(&qlog_shared->lapses, &late->judge.lapsed, runs);
 	qlog_unlock_state();
-	late->locs = palloc0(late->lapsed.first.nheld * sizeof(QlogLocation));
+	late->locs = palloc0(late->judge.lapsed.first.nheld * sizeof(QlogLocation));
 	late->nlocs = 0;
-	for (const QlogLapse *run = runs; run < runs + nruns; run++)
+	for (const QcLapse *run = runs; run < runs + nruns; run++)
 	{
 		for (uint32 i = 0; i < run->count; i++)
 		{
@@ -183,10 +166,10 @@ late_list_held(Late *late, const QlogLeasedId **messages, uint32 n)
 	{
 		CHECK_FOR_INTERRUPTS();
 		qlog_lock_state_shared();
-		is_known = qlog_lapses_knows(&late->lapsed);
+		is_known = qc_lapses_knows(&qlog_shared->lapses, &late->judge.lapsed);
 		for (uint32 i = from; i < Min(from + SLICE, n); i++)
 		{
-			uint64		run = qlog_lapses_find_held(&late->lapsed, messages[i]->partition, messages[i]->position);
+			uint64		run = qc_lapses_find_held(&qlog_shared->lapses, &late->judge.lapsed, messages[i]->partition, messages[i]->position);
 
 			if (run != 0)
 				held[late->nlocs++] = (Held) {run, messages[i]->partition, messages[i]->position};
@@ -207,7 +190,7 @@ late_list_held(Late *late, const QlogLeasedId **messages, uint32 n)
 static bool
 late_list_named(Late *late, Datum message_ids)
 {
-	const QlogLapse *first = &late->lapsed.first;
+	const QcLapse *first = &late->judge.lapsed.first;
 	QlogLeaseIds *known = qlog_lease_ids_cached(late->lease);
 	uint32		nids;
 	uint8	   *ids = qlog_ids_sorted(message_ids, &nids);
@@ -226,186 +209,34 @@ late_list_named(Late *late, Datum message_ids)
 	return known->n >= first->nheld && !first->had_lost && !first->had_followers;
 }
 
-/* Return the group's cursor at a message, or NULL if its flights tell nothing. The caller holds the state lock. */
-static QcCursor *
-late_cursor(const Late *late, const QlogLocation *loc)
+static QcFate
+late_fate_at(Late *late, QlogLocation *loc)
 {
-	const QcQueue *queue = qc_queue_by_id(qlog_state, late->queue.id);
-	const QcPartition *partition = qc_resident_by_id(qlog_state, loc->partition);
-	const QcGroup *group;
-	QcCursor   *cursor;
-
-	if (queue == NULL || queue->state == QC_QUEUE_DEAD || queue->damaged || queue->recheck != 0)
-		return NULL;
-	group = qc_group_by_id(qlog_state, queue, late->lapsed.first.group);
-	if (group == NULL || group->state != QC_GROUP_LIVE || partition == NULL || qc_partition_stale(qlog_state, partition))
-		return NULL;
-	cursor = qc_cursor_of(qlog_state, partition, group);
-	if (cursor == NULL || cursor->seeking || cursor->purging)
-		return NULL;
-
-	/*
-	 * A back-off is kept in the bucket of a rate limit, and a delivery would take it for an
-	 * ordinary debt.
-	 */
-	if (qc_pop_is_limited(qc_group_options(qlog_state, group)) && group->allowance.backs_off)
-		return NULL;
-	return cursor;
+	return qc_late_fate(&late->judge, (QcLatePlace) {loc->partition, loc->position}, &loc->attempt);
 }
 
-/* Does another consumer work in this ordered partition? An answer beside it could overtake its message. */
-static bool
-late_key_is_busy(const QcCursor *cursor)
-{
-	const QcFlight *flight = QC_AT(qlog_state, QcFlight, cursor->flights.head);
-
-	if (cursor->nleased == 0 || !qc_partition_ordered(qlog_state, QC_AT(qlog_state, QcPartition, cursor->partition)))
-		return false;
-	for (int i = 0; i < SLICE && flight->lease == 0; i++)
-		flight = QC_AT(qlog_state, QcFlight, flight->of_cursor.next);
-	return flight->lease == 0 || QC_AT(qlog_state, QcLease, flight->lease)->owner != (uint32) MyProcPid;
-}
-
-static bool
-late_is_ordered(const Late *late, const QlogLocation *loc)
-{
-	return qc_options_ordered(&late->queue.options, loc->partition != late->queue.default_partition);
-}
-
-/* Judge a message as if the late nacks of its lease had come in time. Returns FATE_FREE if none concerns it. The caller holds the state lock. */
-static Fate
-late_fate_of_given_back(const Late *late, const QlogLocation *loc)
-{
-	const QlogLapsed *lapsed = &late->lapsed;
-	const QlogLapse *run;
-
-	/* The ring may have lost the lease since the answer began, and with it a nack of this message. */
-	if (!qlog_lapses_knows(lapsed) && lapsed->first.has_given_back)
-		return FATE_LOST;
-	run = qlog_lapses_find_answer(lapsed, QLOG_LAPSE_GIVEN_BACK, loc->partition, loc->position);
-
-	/* In an ordered partition, a nack takes the later messages along. */
-	if (run == NULL && late_is_ordered(late, loc) && qlog_lapses_gave_back_up_to(lapsed, loc->partition, loc->position))
-	{
-		if (late->by_id)
-			return FATE_LOST;
-		run = qlog_lapses_find_give_back_up_to(lapsed, loc->partition, loc->position);
-	}
-	if (run == NULL)
-		return FATE_FREE;
-	if (run->pid == MyProcPid)
-		return FATE_ANSWERED;
-
-	/*
-	 * As in late_judge(), a worker without a pool misses a lease that another session has given
-	 * back whole.
-	 */
-	return run->is_foreign || (run->was_whole && late->lapsed.first.popper == MyProcPid) ? FATE_LOST : FATE_ANSWERED;
-}
-
-/*
- * Has somebody chosen a time for the message since the lease expired, or for one that it must follow? That asks for
- * another delivery, which neither the answer nor its rollback may undo. The caller holds the state lock.
- */
-static bool
-late_is_put_off(Late *late, const QcCursor *cursor, const QcFlight *flight, const QlogLocation *loc)
-{
-	if (late_is_ordered(late, loc) && (QC_AT(qlog_state, QcFlight, cursor->flights.head)->is_put_off ||
-									   (late->put_off.partition == loc->partition && late->put_off.position < loc->position)))
-		return true;
-
-	/* Each expiry clears is_put_off, so that says nothing to an older lease. */
-	if (!flight->is_put_off && (!flight->was_put_off || qlog_lapses_is_last(late->lease, late->lapsed.first.group, loc->partition, loc->position)))
-		return false;
-	late->put_off = *loc;
-	return true;
-}
-
-/* Judge a message that is leased, or has no flight. The caller holds the state lock. */
-static Fate
-late_fate_of_taken(Late *late, const QlogLocation *loc)
-{
-	const QlogLapse *inheritance = qlog_lapses_find_answer(&late->lapsed, QLOG_LAPSE_INHERITED, loc->partition, loc->position);
-	const QcLease *heir;
-
-	if (inheritance == NULL)
-		return FATE_LOST;
-	heir = qc_lease_by_id(qlog_state, inheritance->heir);
-	if (heir != NULL && heir->owner == (uint32) MyProcPid)
-	{
-		late->has_own_heir = true;
-		return FATE_ANSWERED;
-	}
-	if (heir != NULL && heir->owner != 0 && !VirtualTransactionIdEquals(late->answerer, inheritance->transaction))
-	{
-		late->answerer = inheritance->transaction;
-		return FATE_ANSWERING;
-	}
-
-	/* Of two transactions that have raced with their answers, the second has repeated the work. */
-	if (heir != NULL || VirtualTransactionIdIsValid(late->answerer))
-		return FATE_LOST;
-	return qc_lease_ended_well(qlog_state, inheritance->heir, 0) ? FATE_ANSWERED : FATE_LOST;
-}
-
-/* Judge a message, and set the attempt of one that is free. The caller holds the state lock. */
-static Fate
-late_fate(Late *late, QlogLocation *loc)
-{
-	const QcCursor *cursor = late_cursor(late, loc);
-	const QcFlight *flight = cursor == NULL ? NULL : qc_cursor_flight(qlog_state, cursor, loc->position);
-	Fate		given_back = late_fate_of_given_back(late, loc);
-	const QcClaim *claim;
-
-	if (given_back != FATE_FREE)
-		return given_back;
-	if (flight == NULL || flight->state == QC_FLIGHT_LEASED)
-		return late_fate_of_taken(late, loc);
-
-	/* The timer worker may be writing the dead letter of an exhausted message. */
-	if (flight->state == QC_FLIGHT_EXHAUSTED || qc_flight_is_withdrawn(qlog_state, flight) || late_key_is_busy(cursor))
-		return FATE_LOST;
-	claim = qc_claim_find(qlog_state, loc->partition, loc->position, 1);
-	if (claim != NULL)
-	{
-		late->locker = claim->owner;
-		if (!qlog_claim_is_mine(claim))
-			return FATE_LOCKED;
-
-		/* This transaction may have rescheduled it. */
-		late->put_off = *loc;
-		return FATE_LOST;
-	}
-	if (late->lapsed.first.kind == QLOG_LAPSE_EXPIRED && late_is_put_off(late, cursor, flight, loc))
-		return FATE_LOST;
-
-	/* The heir continues the last attempt, so its rollback costs no further one. */
-	loc->attempt = Max(flight->attempt, 1);
-	return FATE_FREE;
-}
-
-/* Return the first fate for which the answer must wait, or else FATE_FREE. Then the list has only the free messages. */
-static Fate
+/* Return the first fate for which the answer must wait, or else QC_FATE_FREE. Then the list has only the free messages. */
+static QcFate
 late_keep_free(Late *late)
 {
 	uint32		n = 0;
-	Fate		fate = FATE_FREE;
+	QcFate		fate = QC_FATE_FREE;
 
-	for (uint32 at = 0; at < late->nlocs && fate <= FATE_LOST;)
+	for (uint32 at = 0; at < late->nlocs && fate <= QC_FATE_LOST;)
 	{
 		CHECK_FOR_INTERRUPTS();
 		qlog_lock_state_shared();
-		for (uint32 end = Min(at + SLICE, late->nlocs); at < end && fate <= FATE_LOST; at++)
+		for (uint32 end = Min(at + SLICE, late->nlocs); at < end && fate <= QC_FATE_LOST; at++)
 		{
-			fate = late_fate(late, &late->locs[at]);
-			late->has_missed |= fate == FATE_LOST;
-			if (fate == FATE_FREE)
+			fate = late_fate_at(late, &late->locs[at]);
+			late->has_missed |= fate == QC_FATE_LOST;
+			if (fate == QC_FATE_FREE)
 				late->locs[n++] = late->locs[at];
 		}
 		qlog_unlock_state();
 	}
 	late->nlocs = n;
-	return fate <= FATE_LOST ? FATE_FREE : fate;
+	return fate <= QC_FATE_LOST ? QC_FATE_FREE : fate;
 }
 
 /*
@@ -424,7 +255,7 @@ late_choose(Late *late, uint32 n, QcDeliverItem *items)
 	{
 		QcDeliverItem *last = nitems == 0 ? NULL : &items[nitems - 1];
 
-		if (late_fate(late, loc) != FATE_FREE)
+		if (late_fate_at(late, loc) != QC_FATE_FREE)
 			return 0;
 		if (last != NULL && last->partition == loc->partition && last->first + last->count == loc->position && last->attempt == loc->attempt)
 			last->count++;
@@ -438,8 +269,8 @@ late_choose(Late *late, uint32 n, QcDeliverItem *items)
 static void
 late_deliver(Late *late, QcSmallPlan *small, const QcDeliverItem *items, uint32 nitems)
 {
-	QcDeliver	deliver = {.queue = late->queue.id, .group = late->lapsed.first.group, .lease_us = (uint64) late->queue.options.value[QC_OPT_LEASE]};
-	QlogLapse	run = {.lease = late->lease, .kind = QLOG_LAPSE_INHERITED, .transaction = QLOG_VXID(QLOG_MY_BACKEND, QLOG_MY_LXID)};
+	QcDeliver	deliver = {.queue = late->queue.id, .group = late->judge.lapsed.first.group, .lease_us = (uint64) late->queue.options.value[QC_OPT_LEASE]};
+	QcLapse	run = {.lease = late->lease, .kind = QC_LAPSE_INHERITED, .transaction = {.transaction = QLOG_MY_LXID, .backend = QLOG_MY_BACKEND}};
 	QcWriter	w = qc_plan_small_writer(small);
 	QcLease    *heir;
 
@@ -455,7 +286,7 @@ late_deliver(Late *late, QcSmallPlan *small, const QcDeliverItem *items, uint32 
 		run.partition = items[i].partition;
 		run.first = items[i].first;
 		run.count = (uint16) items[i].count;
-		qlog_lapses_add(&run);
+		qc_lapses_add(&qlog_shared->lapses, &run);
 	}
 	qc_plan_small_done(small, &w, 1);
 	qlog_append_sequence(&small->plan);
@@ -533,29 +364,29 @@ qlog_late_has_missed(uint64 id, bool by_id)
 	return has_missed;
 }
 
-/* List the messages that the answer means, and keep the free ones. Unless it returns FATE_FREE, the list is void. */
-static Fate
+/* List the messages that the answer means, and keep the free ones. Unless it returns QC_FATE_FREE, the list is void. */
+static QcFate
 late_judge(Late *late, bool by_id, Datum message_ids)
 {
 	if (!late_find_lease(late))
-		return qlog_late_has_missed(late->lease, by_id) ? FATE_LOST : FATE_ANSWERED;
+		return qlog_late_has_missed(late->lease, by_id) ? QC_FATE_LOST : QC_FATE_ANSWERED;
 
 	/*
 	 * A worker that has given its lease back itself knows that, even if another connection has
 	 * popped it.
 	 */
-	if (late->lapsed.first.kind == QLOG_LAPSE_TAKEN_AWAY && late->lapsed.first.pid == MyProcPid)
-		return qlog_late_has_missed(late->lease, by_id) ? FATE_LOST : FATE_ANSWERED;
+	if (late->judge.lapsed.first.kind == QC_LAPSE_TAKEN_AWAY && late->judge.lapsed.first.pid == (uint32) MyProcPid)
+		return qlog_late_has_missed(late->lease, by_id) ? QC_FATE_LOST : QC_FATE_ANSWERED;
 
 	/*
 	 * A worker that answers in the session of its pop has no pool, so somebody else has given the
 	 * lease back.
 	 */
-	if (!late_find_queue(late) || (late->lapsed.first.kind == QLOG_LAPSE_TAKEN_AWAY && late->lapsed.first.popper == MyProcPid))
-		return FATE_LOST;
-	if (late->lapsed.first.is_spoiled)
-		return FATE_LOST;
-	late->has_missed = by_id ? !late_list_named(late, message_ids) : !late_list_all(late) || late->lapsed.first.had_lost;
+	if (!late_find_queue(late) || (late->judge.lapsed.first.kind == QC_LAPSE_TAKEN_AWAY && late->judge.lapsed.first.popper == (uint32) MyProcPid))
+		return QC_FATE_LOST;
+	if (late->judge.lapsed.first.is_spoiled)
+		return QC_FATE_LOST;
+	late->has_missed = by_id ? !late_list_named(late, message_ids) : !late_list_all(late) || late->judge.lapsed.first.had_lost;
 	return late_keep_free(late);
 }
 
@@ -563,7 +394,7 @@ late_judge(Late *late, bool by_id, Datum message_ids)
 static void
 late_stage_receipt(const Late *late, bool by_id, Datum message_ids)
 {
-	bool		is_whole = late->lapsed.first.was_whole && late->ninherited == late->lapsed.first.nheld;
+	bool		is_whole = late->judge.lapsed.first.was_whole && late->ninherited == late->judge.lapsed.first.nheld;
 	QcReceipt	receipt = {.lease = late->lease, .queue = late->queue.id, .count = late->ninherited,
 		.key = is_whole ? late->lease : qlog_lease_receipt_key(late->lease, by_id, message_ids)};
 
@@ -579,32 +410,35 @@ late_is_void(const Late *late, Datum message_ids)
 {
 	QlogLease	lease;
 
-	if (late->has_own_heir || (!late->by_id && qlog_given_back_has(late->lease)))
+	if (late->judge.has_own_heir || (!late->judge.by_id && qlog_given_back_has(late->lease)))
 		return false;
-	return !qlog_lease_look(late->lease, false, late->by_id, message_ids, &lease) || lease.nlocs == 0;
+	return !qlog_lease_look(late->lease, false, late->judge.by_id, message_ids, &lease) || lease.nlocs == 0;
 }
 
 QlogLateAnswer
 qlog_late_answer(uint64 lease, bool by_id, Datum message_ids, bool is_ack)
 {
 	Late		late = {0};
-	Fate		fate;
+	QcFate		fate;
 
 	if (by_id && qlog_lease_count_ids(message_ids) == 0)
 		return (QlogLateAnswer) {0};
 	do
 	{
-		late = (Late) {.lease = lease, .by_id = by_id, .answerer = late.answerer};
+		QcLate		judge = {.st = qlog_state, .lapses = &qlog_shared->lapses, .pid = (uint32) MyProcPid, .backend = QLOG_MY_BACKEND,
+			.by_id = by_id, .answerer = late.judge.answerer};
+
+		late = (Late) {.lease = lease, .judge = judge};
 		fate = late_judge(&late, by_id, message_ids);
-		if (fate == FATE_LOCKED)
-			qlog_claimant_await_answering(late.locker, NULL, 0);
-		else if (fate == FATE_ANSWERING)
-			(void) VirtualXactLock(late.answerer, true);
-	} while (fate == FATE_LOCKED || fate == FATE_ANSWERING);
+		if (fate == QC_FATE_LOCKED)
+			qlog_claimant_await_answering(late.judge.locker, NULL, 0);
+		else if (fate == QC_FATE_ANSWERING)
+			(void) VirtualXactLock(QLOG_VXID(late.judge.answerer.backend, late.judge.answerer.transaction), true);
+	} while (fate == QC_FATE_LOCKED || fate == QC_FATE_ANSWERING);
 
 	/* What was given back may have failed, so it is never taken again. */
-	if (fate != FATE_FREE || late.nlocs == 0 || late.lapsed.first.kind == QLOG_LAPSE_TAKEN_AWAY)
-		return (QlogLateAnswer) {.has_missed = fate == FATE_LOST || late.has_missed, .is_void = late_is_void(&late, message_ids)};
+	if (fate != QC_FATE_FREE || late.nlocs == 0 || late.judge.lapsed.first.kind == QC_LAPSE_TAKEN_AWAY)
+		return (QlogLateAnswer) {.has_missed = fate == QC_FATE_LOST || late.has_missed, .is_void = late_is_void(&late, message_ids)};
 	late_inherit(&late);
 	if (late.ninherited == 0)
 		return (QlogLateAnswer) {.has_missed = true};
@@ -685,7 +519,7 @@ qlog_late_note_give_back(uint64 id, bool is_whole)
 			lease->taken_away = 1;
 		}
 		else if (is_whole && lease->nflights <= QC_SLICE_MESSAGES)
-			qlog_lapses_note_rest(lease, QLOG_LAPSE_TAKEN_AWAY);
+			qc_lapses_note_rest(&qlog_shared->lapses, lease, QC_LAPSE_TAKEN_AWAY, (uint32) MyProcPid);
 	}
 	qlog_unlock_state();
 }
@@ -699,7 +533,7 @@ late_spoil_if_expiring(uint64 id)
 	qlog_lock_state();
 	lease = qc_lease_by_id(qlog_state, id);
 	if (lease != NULL && qc_lease_expiring(lease) && QC_AT(qlog_state, QcQueue, lease->queue)->database == MyDatabaseId)
-		qlog_lapses_spoil(id);
+		qc_lapses_spoil(&qlog_shared->lapses, id);
 	qlog_unlock_state();
 	return lease != NULL;
 }
@@ -708,7 +542,7 @@ late_spoil_if_expiring(uint64 id)
 static void
 late_note_given_back(const Late *late)
 {
-	QlogLapse	run = {.lease = late->lease, .kind = QLOG_LAPSE_GIVEN_BACK, .pid = MyProcPid, .was_whole = late->nlocs == late->lapsed.first.nheld};
+	QcLapse	run = {.lease = late->lease, .kind = QC_LAPSE_GIVEN_BACK, .pid = (uint32) MyProcPid, .was_whole = late->nlocs == late->judge.lapsed.first.nheld};
 	int64		now = qlog_now();
 
 	for (uint32 at = 0; at < late->nlocs;)
@@ -716,14 +550,14 @@ late_note_given_back(const Late *late)
 		uint32		end = Min(at + SLICE, late->nlocs);
 
 		qlog_lock_state();
-		run.is_foreign = late->lapsed.first.popper != MyProcPid && late->lapsed.first.consumer != qlog_consumer_number(now);
+		run.is_foreign = late->judge.lapsed.first.popper != (uint32) MyProcPid && late->judge.lapsed.first.consumer != qlog_consumer_number(now);
 		while (at < end)
 		{
 			run.partition = late->locs[at].partition;
 			run.first = late->locs[at].position;
 			for (run.count = 0; at < end && late->locs[at].partition == run.partition && late->locs[at].position == run.first + run.count; at++)
 				run.count++;
-			qlog_lapses_add(&run);
+			qc_lapses_add(&qlog_shared->lapses, &run);
 		}
 		qlog_unlock_state();
 	}
@@ -736,7 +570,7 @@ qlog_late_give_back(uint64 lease, bool by_id, Datum message_ids)
 
 	if ((by_id && qlog_lease_count_ids(message_ids) == 0) || late_spoil_if_expiring(lease))
 		return;
-	if (!late_find_lease(&late) || late.lapsed.first.kind != QLOG_LAPSE_EXPIRED || !late_find_queue(&late))
+	if (!late_find_lease(&late) || late.judge.lapsed.first.kind != QC_LAPSE_EXPIRED || !late_find_queue(&late))
 		return;
 	(void) (by_id ? late_list_named(&late, message_ids) : late_list_all(&late));
 	late_note_given_back(&late);

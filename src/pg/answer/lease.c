@@ -5,7 +5,6 @@
 #include "pg/answer/lease.h"
 
 #include "miscadmin.h"
-#include "tcop/tcopprot.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/memutils.h"
@@ -22,6 +21,7 @@
 #include "pg/trace/capture.h"
 #include "pg/xact/claims.h"
 #include "pg/xact/job.h"
+#include "pg/xact/stage_answer.h"
 #include "pg/xact/xact_leases.h"
 
 #include "core/delivery/lease.h"
@@ -404,33 +404,12 @@ qlog_ids_given(FunctionCallInfo fcinfo, int n)
 	return true;
 }
 
-/*
- * qlog_router 1.1 passes NULL for ids that its client has omitted. It makes itself known only by the
- * text that PL/Proxy sends.
- */
-static bool
-lease_is_called_by_old_router(void)
-{
-	static const char *const calls[] = {
-		"SELECT * FROM queue_ack($1::int8, $2::_uuid, $3::bool)",
-		"SELECT * FROM queue_reject($1::int8, $2::_uuid, $3::text)",
-		"SELECT * FROM queue_purge_dead($1::text, $2::text, $3::_uuid)"
-	};
-
-	for (size_t i = 0; debug_query_string != NULL && i < lengthof(calls); i++)
-	{
-		if (strcmp(debug_query_string, calls[i]) == 0)
-			return true;
-	}
-	return false;
-}
-
 bool
 qlog_ids_or_all(FunctionCallInfo fcinfo, int n, bool allows_null)
 {
 	ArrayType  *ids;
 
-	if (PG_ARGISNULL(n) && !allows_null && !lease_is_called_by_old_router())
+	if (PG_ARGISNULL(n) && !allows_null)
 		ereport(ERROR,
 				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
 				 errmsg("argument \"message_ids\" must not be null"),

@@ -31,7 +31,7 @@
 #include "pg/trace/capture.h"
 #include "pg/xact/given_back.h"
 #include "pg/xact/put_back.h"
-#include "pg/xact/stage.h"
+#include "pg/xact/stage_answer.h"
 #include "pg/xact/xact_leases.h"
 
 #include "core/delivery/back_off.h"

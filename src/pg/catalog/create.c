@@ -20,7 +20,7 @@
 #include "pg/log/commit.h"
 #include "pg/log/heartbeat.h"
 #include "pg/log/room.h"
-#include "pg/xact/stage.h"
+#include "pg/xact/stage_answer.h"
 
 /* Encode an effect in the current memory context. Only a queue_alter has an ACL. */
 static QcOp

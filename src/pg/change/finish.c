@@ -21,6 +21,7 @@
 #include "pg/change/withdraw.h"
 #include "pg/shared/shmem.h"
 #include "pg/trace/capture.h"
+#include "pg/xact/stage_answer.h"
 
 #include "core/delivery/flight.h"
 #include "core/format/number.h"

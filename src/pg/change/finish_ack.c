@@ -9,8 +9,9 @@
 #include "pg/answer/lease.h"
 #include "pg/shared/shmem.h"
 #include "pg/xact/parts.h"
+#include "pg/xact/stage_answer.h"
 #include "pg/xact/stage_finish.h"
-#include "pg/xact/xact.h"
+#include "pg/xact/pins.h"
 
 #include "core/delivery/flight.h"
 
@@ -63,7 +64,7 @@ qlog_finish_as_ack(void)
 
 	/* The lock that a large ack needs comes before the pins, so that none is held while it waits. */
 	qlog_parts_exclude_purges_if_large();
-	if (qlog_xact_try_pin())
+	if (qlog_pins_try())
 		return true;
 	qlog_stage.nops = qlog_stage.ndone = 0;
 	return false;

@@ -30,7 +30,6 @@
 #include "pg/change/finish.h"
 #include "pg/change/finish_ack.h"
 #include "pg/change/finish_dead.h"
-#include "pg/change/lockers.h"
 #include "pg/change/paused_twins.h"
 #include "pg/change/seek_removals.h"
 #include "pg/push/twin.h"
@@ -38,10 +37,8 @@
 #include "pg/shared/shmem.h"
 #include "pg/trace/capture.h"
 #include "pg/xact/claims.h"
-#include "pg/xact/dropped_groups.h"
-#include "pg/xact/new_groups.h"
 #include "pg/xact/parts.h"
-#include "pg/xact/xact.h"
+#include "pg/xact/pins.h"
 #include "pg/xact/xact_leases.h"
 
 #include "core/commit/short_records.h"
@@ -49,6 +46,7 @@
 #include "core/delivery/flight.h"
 #include "core/delivery/side_queue.h"
 #include "core/delivery/standing.h"
+#include "core/state/cordon.h"
 #include "core/state/range.h"
 #include "core/state/share.h"
 
@@ -761,9 +759,8 @@ finish_delete_replaced(void)
 	}
 }
 
-/* The step that claims the dedup ids, and then pins the answers. These claims make the replacers of one id take turns. */
-static void
-finish_claim_ids(void)
+void
+qlog_finish_claim_ids(void)
 {
 	MemoryContext caller;
 	Finisher   *f;
@@ -773,7 +770,7 @@ finish_claim_ids(void)
 		do
 		{
 			qlog_dedup_claim(qlog_twin_is_spent);
-		} while (!qlog_xact_pin_with_ids());
+		} while (!qlog_pins_take_with_ids());
 		return;
 	}
 	caller = MemoryContextSwitchTo(qlog_stage_context());
@@ -782,7 +779,7 @@ finish_claim_ids(void)
 	do
 	{
 		qlog_dedup_claim(qlog_twin_is_spent);
-	} while (!finish_claim_twins(f) || !qlog_xact_pin_with_ids());
+	} while (!finish_claim_twins(f) || !qlog_pins_take_with_ids());
 	if (f->nsteps > 0 || f->withdrawals.n > 0)
 		finish_stage_all(f);
 	MemoryContextSwitchTo(caller);
@@ -824,19 +821,12 @@ finish_keep_order(const List *seeks)
 	}
 }
 
-/* The step at PRE_COMMIT. */
-static void
-finish_prepare(void)
+void
+qlog_finish_stage(bool has_cordons)
 {
 	MemoryContext caller;
 	Finisher   *f;
-	bool		has_cordons = qlog_lockers_exclude();
 
-	if (qlog_stage.ngroups > 0)
-		qlog_new_groups_choose_starts();
-	qlog_dropped_groups_check();
-	if (has_cordons)
-		qlog_seek_removals_report();
 	finish_lock_queues();
 	qlog_paused_twins_delete();
 	if (qlog_stage.nfinishes == 0)
@@ -873,9 +863,8 @@ finish_prepare(void)
 	MemoryContextSwitchTo(caller);
 }
 
-/* The step after the entries are settled or undone. Never raises. */
-static void
-finish_end(bool committed)
+void
+qlog_finish_end(bool committed)
 {
 	qlog_at_work_end(committed);
 	for (const QlogFinish *request = qlog_stage.finishes; committed && request < qlog_stage.finishes + qlog_stage.nfinishes; request++)
@@ -888,12 +877,4 @@ finish_end(bool committed)
 		memcpy(message.id, request->id, QC_ID_SIZE);
 		qlog_trace_message((QcTraceEvent) {.kind = request->dies ? QC_TRACE_DEAD : QC_TRACE_CANCELLED, .queue = request->queue}, &message);
 	}
-}
-
-void
-qlog_finish_init(void)
-{
-	qlog_xact_steps.finish = finish_prepare;
-	qlog_xact_steps.claim_ids = finish_claim_ids;
-	qlog_xact_steps.finished = finish_end;
 }

@@ -5,7 +5,15 @@
 #ifndef QLOG_CHANGE_FINISH_COMMIT_H
 #define QLOG_CHANGE_FINISH_COMMIT_H
 
-/* Add the steps to the end of transactions (pg/xact/xact.h), from _PG_init. */
-extern void qlog_finish_init(void);
+#include "postgres.h"
+
+/* Stage the operations. has_cordons is the result of qlog_lockers_exclude(). */
+extern void qlog_finish_stage(bool has_cordons);
+
+/* Claim the dedup ids, and then pin the answers. These claims make the replacers of one id take turns. */
+extern void qlog_finish_claim_ids(void);
+
+/* The entries are settled or undone. Never raises. */
+extern void qlog_finish_end(bool committed);
 
 #endif							/* QLOG_CHANGE_FINISH_COMMIT_H */

@@ -11,9 +11,7 @@
 #include "pg/xact/definitions.h"
 #include "pg/xact/stage_finish.h"
 
-#include "core/delivery/flight.h"
-#include "core/delivery/purge.h"
-#include "core/state/walk.h"
+#include "core/delivery/flight_walk.h"
 
 /* The flights that one seek ends. */
 typedef struct SeekScope
@@ -22,16 +20,6 @@ typedef struct SeekScope
 	uint64		group;
 	uint64		partition;		/* 0 for all */
 } SeekScope;
-
-/* A walk over those flights, in several holds of the state lock. */
-typedef struct SeekWalk
-{
-	const SeekScope *scope;
-	int64		now;
-	uint64		partition;		/* it goes on at this id ... */
-	uint64		position;		/* ... and this position */
-	uint64		removed;
-} SeekWalk;
 
 /* Order scopes by queue and group. A group's seek in all partitions comes before its other seeks. */
 static int
@@ -71,84 +59,38 @@ qlog_seek_scopes(void)
 	return scopes;
 }
 
-/* Is a flight that lies below the start still unfinished when the seek takes effect? A purge has counted the others. */
-static bool
-seek_meets_flight(const SeekWalk *walk, const QcPartition *partition, const QcFlight *flight, bool purges)
-{
-	if (flight->lease != 0)
-		return true;
-	if (qc_partition_stale(qlog_state, partition) && !qc_flight_outlives_purge(flight))
-		return false;
-	return !purges || qc_flight_postponed(flight, walk->now);
-}
-
-/* Count in one cursor, and move the walk on. Each flight takes one step from *budget. */
-static void
-seek_count_cursor(SeekWalk *walk, QcCursor *cursor, int *budget)
-{
-	const QcPartition *partition = QC_AT(qlog_state, QcPartition, cursor->partition);
-
-	/*
-	 * The transaction's own purge takes effect before its seek, in whichever order they were
-	 * called.
-	 */
-	bool		purges = qlog_stage_purges(walk->scope->queue, partition->id);
-	uint64		start = purges ? partition->next : qc_partition_start(qlog_state, partition);
-	const QcFlight *flight = qc_cursor_seek(qlog_state, cursor, partition->id == walk->partition ? walk->position : 0);
-
-	while (flight != NULL && flight->position < start)
-	{
-		if (--*budget < 0)
-		{
-			walk->partition = partition->id;
-			walk->position = flight->position;
-			return;
-		}
-		if (seek_meets_flight(walk, partition, flight, purges))
-			walk->removed++;
-		flight = QC_AT(qlog_state, QcFlight, flight->of_cursor.next);
-	}
-	walk->partition = partition->id + 1;
-	walk->position = 0;
-}
-
-/* Take one slice of a walk, and return false after the last. The caller holds the state lock. */
-static bool
-seek_count_slice(SeekWalk *walk)
-{
-	const SeekScope *scope = walk->scope;
-	QcQueue    *queue = qc_queue_by_id(qlog_state, scope->queue);
-	const QcGroup *group = queue == NULL ? NULL : qc_group_by_id(qlog_state, queue, scope->group);
-
-	if (group == NULL)
-		return false;
-	for (int budget = QC_WALK_SLICE; budget > 0; budget--)
-	{
-		QcCursor   *cursor = qc_busy_cursor(qlog_state, group, walk->partition, false);
-
-		if (cursor == NULL)
-			return false;
-		if (scope->partition != 0 && QC_AT(qlog_state, QcPartition, cursor->partition)->id != scope->partition)
-			return false;
-		seek_count_cursor(walk, cursor, &budget);
-	}
-	return true;
-}
-
+/* Count the flights below the start of their partitions that are still unfinished when the seek takes effect. A purge has counted the others. */
 static uint64
 seek_count_scope(const SeekScope *scope)
 {
-	SeekWalk	walk = {.scope = scope, .now = qlog_now(), .partition = scope->partition};
-	bool		goes_on = true;
+	QcFlightWalk walk = {.queue = scope->queue, .group = scope->group, .partition = scope->partition};
+	int64		now = qlog_now();
+	uint64		removed = 0;
 
-	while (goes_on)
+	while (!walk.has_ended)
 	{
+		const QcFlight *flight;
+
 		CHECK_FOR_INTERRUPTS();
 		qlog_lock_state_shared();
-		goes_on = seek_count_slice(&walk);
+		(void) qc_flight_walk_resume(qlog_state, &walk);
+		while ((flight = qc_flight_walk_next(qlog_state, &walk)) != NULL)
+		{
+			const QcPartition *partition = QC_AT(qlog_state, QcPartition, QC_AT(qlog_state, QcCursor, flight->cursor)->partition);
+
+			/* The transaction's own purge takes effect before its seek, in whichever order they were called. */
+			bool		purges = qlog_stage_purges(scope->queue, partition->id);
+
+			if (scope->partition != 0 && partition->id != scope->partition)
+				walk.has_ended = true;
+			else if (flight->position >= (purges ? partition->next : qc_partition_start(qlog_state, partition)))
+				qc_flight_walk_skip(qlog_state, &walk, flight);
+			else if (flight->lease != 0 || !purges || qc_flight_postponed(flight, now))
+				removed++;
+		}
 		qlog_unlock_state();
 	}
-	return walk.removed;
+	return removed;
 }
 
 static bool

@@ -10,6 +10,7 @@
 #include "pg/log/dedup_files.h"
 #include "pg/shared/shmem.h"
 #include "pg/xact/claims.h"
+#include "pg/xact/stage_answer.h"
 
 #include "core/state/range.h"
 #include "core/state/share.h"

@@ -36,7 +36,6 @@
 #include "pg/push/numbers.h"
 #include "pg/replace/replace.h"
 #include "pg/shared/shmem.h"
-#include "pg/xact/xact.h"
 
 #include "core/delivery/volume.h"
 #include "core/state/share.h"
@@ -50,8 +49,6 @@ typedef struct Admitted
 	int64		memory;
 	int64		disk;
 } Admitted;
-
-static QlogXactSteps previous_steps;
 
 static QlogTaskQuery find_handlers = {
 	.sql = "SELECT stamp, owner, owner_name FROM @qlog_stored_handlers WHERE queue = $2 AND workers > 0",
@@ -312,13 +309,12 @@ admission_stage_successor(QlogRestoredQueue *queue, Admitted *admitted)
 	return NULL;
 }
 
-/* The step `prepare`. The queues are judged in the order in which they are filled, as their shares of the memory are. */
-static void
-admission_on_prepare(void)
+/* The queues are judged in the order in which they are filled, as their shares of the memory are. */
+void
+qlog_admission_stage(void)
 {
 	Admitted	admitted = {0};
 
-	previous_steps.prepare();
 	if (likely(qlog_restoring == NULL) || !qlog_restoring_has_ended())
 		return;
 	for (int i = 0; i < list_length(qlog_restoring->queues); i++)
@@ -356,11 +352,9 @@ admission_check_retention(const QlogRestoredQueue *queue)
 						 admission_hint_again(queue))));
 }
 
-/* The step `logged`. */
-static void
-admission_on_logged(void)
+void
+qlog_admission_fill(void)
 {
-	previous_steps.logged();
 	if (likely(qlog_restoring == NULL) || !qlog_restoring_has_ended())
 		return;
 	qlog_fill_successors(qlog_restoring);
@@ -385,8 +379,5 @@ admission_has_taken(QlogName name)
 void
 qlog_admission_init(void)
 {
-	previous_steps = qlog_xact_steps;
-	qlog_xact_steps.prepare = admission_on_prepare;
-	qlog_xact_steps.logged = admission_on_logged;
 	qlog_record_gets_messages = admission_has_taken;
 }

@@ -12,7 +12,11 @@
 /* The last row of the session's restore has come. */
 extern void qlog_admit_queues(void);
 
-/* Add the steps of a restore to those of a commit, while preloading and after qlog_replace_init. */
+/* The two steps at PRE_COMMIT. Each follows its namesake in replace.h. */
+extern void qlog_admission_stage(void);
+extern void qlog_admission_fill(void);
+
+/* Let the stored rows of queues know of restores, while preloading. */
 extern void qlog_admission_init(void);
 
 #endif							/* QLOG_DUMP_ADMISSION_H */

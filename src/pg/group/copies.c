@@ -15,6 +15,7 @@
 #include "pg/group/ttl.h"
 #include "pg/shared/shmem.h"
 #include "pg/shared/wall_offset.h"
+#include "pg/xact/stage_answer.h"
 #include "pg/xact/xact_leases.h"
 
 #include "core/delivery/attempt.h"

@@ -13,6 +13,7 @@
 #include "pg/group/group.h"
 #include "pg/shared/shmem.h"
 #include "pg/files/sleepers.h"
+#include "pg/xact/stage_answer.h"
 
 #include "core/base/search.h"
 #include "core/delivery/letters.h"

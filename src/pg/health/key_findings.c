@@ -11,8 +11,7 @@
 #include "pg/health/remedies.h"
 #include "pg/shared/shmem.h"
 
-#include "core/delivery/flight.h"
-#include "core/delivery/purge.h"
+#include "core/delivery/flight_walk.h"
 
 #define SAMPLES_MAX 8			/* messages whose age is read from the log */
 
@@ -23,11 +22,9 @@ typedef struct Sample
 	uint64		failures;
 } Sample;
 
-/* A walk over the partitions in which a group has flights. */
+/* What a walk over the flights of a group has found. */
 typedef struct Keys
 {
-	uint64		partition;		/* the next step begins with this one ... */
-	uint64		position;		/* ... and its flights from here on */
 	uint64		paused;
 	uint64		paused_alone;	/* messages without a key, which hold no others */
 	uint64		refused;
@@ -58,83 +55,46 @@ keys_note_refused(Keys *keys, const QcCursor *cursor)
 	qlog_locate(QC_AT(qlog_state, QcPartition, cursor->partition), first->position, 0, &hint, &sample->loc);
 }
 
-/* Count the paused messages of a cursor that they cannot hold. Returns false if the budget has ended. The caller holds the state lock. */
+/* Judge a flight, and return true if the later ones of its partition matter too. The caller holds the state lock. */
 static bool
-keys_note_keyless(Keys *keys, const QcCursor *cursor, int *budget)
+keys_note_flight(Keys *keys, const QcFlight *flight)
 {
-	const QcFlight *flight = cursor->nholding > 0 ? qc_cursor_seek(qlog_state, cursor, keys->position) : NULL;
-
-	for (; flight != NULL; flight = QC_AT(qlog_state, QcFlight, flight->of_cursor.next))
-	{
-		keys->position = flight->position;
-		if (--*budget < 0)
-			return false;
-		keys->paused_alone += qc_flight_is_paused(flight);
-	}
-	return true;
-}
-
-/* Judge one cursor. Returns false if the budget has ended in the search for a paused flight. The caller holds the state lock. */
-static bool
-keys_note_cursor(Keys *keys, const QcCursor *cursor, int *budget)
-{
+	const QcCursor *cursor = QC_AT(qlog_state, QcCursor, flight->cursor);
 	bool		is_held = qc_cursor_is_held(qlog_state, cursor);
-	const QcFlight *flight = is_held ? qc_cursor_seek(qlog_state, cursor, keys->position) : NULL;
 
-	for (; flight != NULL && !qc_flight_is_paused(flight); flight = QC_AT(qlog_state, QcFlight, flight->of_cursor.next))
+	if (!qc_cursor_can_be_held(qlog_state, cursor))
 	{
-		keys->position = flight->position;
-		if (--*budget < 0)
-			return false;
+		keys->paused_alone += qc_flight_is_paused(flight);
+		return cursor->nholding > 0;
 	}
 
-	/* A purge keeps a paused message, and takes a refused one. */
-	if (flight != NULL)
+	/* A paused message holds its key wherever it stands. A purge keeps it, and takes a refused one. */
+	if (qc_flight_is_paused(flight))
 		keys->paused++;
+	else if (is_held && flight->of_cursor.next != 0)
+		return true;
 	else if ((is_held || qc_cursor_is_refused(qlog_state, cursor)) &&
 			 !qc_partition_stale(qlog_state, QC_AT(qlog_state, QcPartition, cursor->partition)))
 		keys_note_refused(keys, cursor);
-	return true;
-}
-
-/* Take the walk's next step, and return true if another is needed. The caller holds the state lock. */
-static bool
-keys_step(Keys *keys, const QcGroup *group)
-{
-	for (int budget = QC_WALK_SLICE; budget > 0; budget--)
-	{
-		const QcCursor *cursor = qc_busy_cursor(qlog_state, group, keys->partition, /* backward */ false);
-		uint64		id;
-
-		if (cursor == NULL)
-			return false;
-		id = QC_AT(qlog_state, QcPartition, cursor->partition)->id;
-		if (id != keys->partition)
-			keys->position = 0;
-		keys->partition = id;
-		if (qc_cursor_can_be_held(qlog_state, cursor) ? !keys_note_cursor(keys, cursor, &budget) : !keys_note_keyless(keys, cursor, &budget))
-			break;
-		keys->partition = id + 1;
-		keys->position = 0;
-	}
-	return true;
+	return false;
 }
 
 /* Walk over the keys of a group, if any of them may be held. Takes the state lock in shared mode, once for each step. */
 static void
 keys_walk(Keys *keys, uint64 id, const QlogStatGroup *row)
 {
-	for (bool more = row->has_held_keys; more;)
+	for (QcFlightWalk walk = {.queue = id, .group = row->id, .has_ended = !row->has_held_keys}; !walk.has_ended;)
 	{
-		const QcQueue *queue;
-		const QcGroup *group = NULL;
+		const QcFlight *flight;
 
 		CHECK_FOR_INTERRUPTS();
 		qlog_lock_state_shared();
-		queue = qc_queue_by_id(qlog_state, id);
-		if (queue != NULL && queue->state != QC_QUEUE_DEAD)
-			group = qc_group_by_id(qlog_state, queue, row->id);
-		more = group != NULL && keys_step(keys, group);
+		(void) qc_flight_walk_resume(qlog_state, &walk);
+		while ((flight = qc_flight_walk_next(qlog_state, &walk)) != NULL)
+		{
+			if (!keys_note_flight(keys, flight))
+				qc_flight_walk_skip(qlog_state, &walk, flight);
+		}
 		qlog_unlock_state();
 	}
 }

@@ -34,7 +34,7 @@
 #include "pg/shared/shmem.h"
 #include "pg/shared/upkeep_call.h"
 #include "pg/xact/job.h"
-#include "pg/xact/stage.h"
+#include "pg/xact/stage_answer.h"
 
 #include "core/delivery/lease.h"
 

@@ -20,7 +20,6 @@
 #include "pg/catalog/definition.h"
 #include "pg/catalog/group_definition.h"
 #include "pg/xact/chains.h"
-#include "pg/xact/xact.h"
 #include "pg/xact/xact_leases.h"
 #include "pg/replace/copy.h"
 #include "pg/replace/copy_batch.h"
@@ -353,8 +352,8 @@ replace_collect(void)
  * Before the transaction's entry is planned: bring the queues to rest. All are drained before any
  * is frozen, because the consumer of one may have to push to another.
  */
-static void
-replace_prepare(void)
+void
+qlog_replace_stage(void)
 {
 	Assert(replacements == NULL);
 	replace_collect();
@@ -465,9 +464,8 @@ replace_drop_default_group(const QlogQueue *successor)
 	pfree(batch);
 }
 
-/* After the transaction's entry is logged: fill the successors. */
-static void
-replace_fill(void)
+void
+qlog_replace_fill(void)
 {
 	for (int i = 0; i < list_length(without_default); i++)
 		replace_drop_default_group(list_nth(without_default, i));
@@ -479,9 +477,8 @@ replace_fill(void)
 	}
 }
 
-/* After an abort the old queues go back into service. Never raises. */
-static void
-replace_end(bool committed)
+void
+qlog_replace_end(bool committed)
 {
 	for (Replacement *r = committed ? NULL : replacements; r != NULL; r = r->next)
 	{
@@ -491,12 +488,4 @@ replace_end(bool committed)
 	replacements = NULL;
 	without_default = NIL;
 	ops_by_queue = (QlogChains) {0};
-}
-
-void
-qlog_replace_init(void)
-{
-	qlog_xact_steps.prepare = replace_prepare;
-	qlog_xact_steps.logged = replace_fill;
-	qlog_xact_steps.ended = replace_end;
 }

@@ -31,13 +31,17 @@
 extern const char *qlog_replace_obstacle(const QlogQueue *queue, List *groups);
 
 /*
- * After the step `prepare` of this file, stage a successor for a queue that the transaction has altered, or return the
- * obstacle. The successor gets the finished messages that the queue retains, or none if the restore `discards` them all. After the step `logged`, the caller
+ * After qlog_replace_stage(), stage a successor for a queue that the transaction has altered, or return the
+ * obstacle. The successor gets the finished messages that the queue retains, or none if the restore `discards` them all. After qlog_replace_fill(), the caller
  * makes those of the `groups` that the successor lacks, and adds the restored messages.
  */
 extern const char *qlog_replace_for_restore(const QlogQueue *queue, QlogName name, List *groups, bool discards, QlogQueue *successor);
 
-/* Register the steps with pg/xact/xact.c, while preloading. */
-extern void qlog_replace_init(void);
+/* At PRE_COMMIT, stage the successors, and fill them once the transaction's entry is logged. */
+extern void qlog_replace_stage(void);
+extern void qlog_replace_fill(void);
+
+/* After an abort the old queues go back into service. Never raises. */
+extern void qlog_replace_end(bool committed);
 
 #endif							/* QLOG_REPLACE_REPLACE_H */

@@ -14,6 +14,7 @@
 #include "pg/scan/ready_skip.h"
 #include "pg/shared/shmem.h"
 #include "pg/shared/wall_offset.h"
+#include "pg/xact/stage_answer.h"
 
 #include "core/base/search.h"
 #include "core/delivery/flight.h"

@@ -24,6 +24,7 @@
 #include "pg/shared/gate.h"
 #include "pg/table/table.h"
 #include "pg/xact/paged.h"
+#include "pg/xact/stage_answer.h"
 
 #define OLD_ROW			"wholerow"	/* PostgreSQL itself asks for it under this name */
 #define ROWS_PER_BLOCK	32768	/* in a ctid */

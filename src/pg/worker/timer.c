@@ -21,7 +21,6 @@
 #include "pg/base/times.h"
 #include "pg/xact/put_back.h"
 #include "pg/log/heartbeat.h"
-#include "pg/shared/lapses.h"
 #include "pg/trace/capture.h"
 #include "pg/worker/duty.h"
 
@@ -69,7 +68,7 @@ timer_choose_slice(const QcLease *lease, const void *context, QcPutBackItem *ite
 	if (!timer_has_expired(lease, qlog_monotonic()))
 		return 0;
 	n = qc_lease_slice(qlog_state, QC_AT(qlog_state, QcFlight, lease->flights.head), items);
-	qlog_lapses_note_slice(lease, items, n);
+	qc_lapses_note_slice(&qlog_shared->lapses, lease, items, n);
 	return n;
 }
 
@@ -105,7 +104,7 @@ timer_encode_releases(void *context, QcWriter *w)
 		release.messages = lease->nflights;
 		release.batch = lease->nflights > 1 || qc_lease_expiring(lease);
 		messages += lease->nflights;
-		qlog_lapses_note_rest(lease, QLOG_LAPSE_EXPIRED);
+		qc_lapses_note_rest(&qlog_shared->lapses, lease, QC_LAPSE_EXPIRED, 0);
 		qc_effect_put(w, QC_EFFECT_RELEASE, &release, 0);
 		n++;
 	}

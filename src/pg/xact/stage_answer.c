@@ -5,16 +5,16 @@
  * Each answer is an effect for the log, and a note by which later calls of the transaction know of
  * it.
  */
-#include "pg/xact/stage_finish.h"
-#include "pg/xact/stage_int.h"
+#include "pg/xact/stage_answer.h"
 
 #include "access/xact.h"
 #include "miscadmin.h"
 
 #include "pg/base/report.h"
-#include "pg/shared/shmem.h"
-
 #include "pg/shared/prefault.h"
+#include "pg/shared/shmem.h"
+#include "pg/xact/stage_finish.h"
+#include "pg/xact/stage_int.h"
 
 #include "core/delivery/letters.h"
 #include "core/delivery/side_queue.h"

@@ -10,6 +10,7 @@
 
 #include "pg/base/times.h"
 #include "pg/shared/shmem.h"
+#include "pg/xact/stage_answer.h"
 #include "pg/xact/stage_int.h"
 
 #define LETTERS_JOINED	128		/* so many dead letters always fit into one operation */

@@ -1,6 +1,6 @@
 /*
  * stage_int.h
- *		The functions that the files behind stage.h share.
+ *		The functions that the files for staging share.
  *
  *	 stage.c			subtransaction levels, limits, the list of operations and their messages
  *	 stage_answer.c		acknowledgements and dead letters

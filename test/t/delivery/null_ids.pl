@@ -1,5 +1,4 @@
-# NULL as a list of ids removes nothing, while omitted ids mean all. That holds for each pair of a router and a node,
-# of this version and of the last.
+# NULL as a list of ids removes nothing, while omitted ids mean all. That holds for a node and for a router.
 
 use strict;
 use warnings;
@@ -76,7 +75,9 @@ omitted_ids_mean_all($node, 'the node');
 null_is_refused($node, 'the node');
 if ($has_proxy)
 {
-	omitted_ids_mean_all($router, 'the router 1.1');
+	my (undef, $lease) = two_leased($router);
+
+	is($router->sqlstate("select queue_ack($lease)"), '22004', 'the router 1.1 sends NULL for omitted ids, which an updated node refuses');
 	$router->sql('alter extension qlog_router update');
 	omitted_ids_mean_all($router, 'the router');
 	null_is_refused($router, 'the router');

@@ -228,7 +228,7 @@ waiting_ack(Waiting *w, uint64_t id)
 void
 waiting_nack(Waiting *w, uint64_t id, int64_t delay_us)
 {
-	QcReturn	how = {.delay_us = delay_us, .now = w->now, .monotonic = w->now, .cause = QC_DEAD_NACKED};
+	QcReturn	how = qc_return_failed((QcReturnTime) {.now = w->now, .monotonic = w->now}, delay_us);
 
 	qc_lease_release(w->st, qc_lease_by_id(w->st, id), UINT32_MAX, &how);
 }
@@ -247,7 +247,7 @@ waiting_pass(Waiting *w, int64_t us)
 	QcReturn	how = {.cause = QC_DEAD_EXPIRED};
 
 	w->now += us;
-	how.now = how.monotonic = w->now;
+	how.at.now = how.at.monotonic = w->now;
 	do
 	{
 		n = qc_timers_run(w->st, w->now, expired, 64);

@@ -2,8 +2,8 @@
  * events.h
  *		The callbacks for the end of every transaction and subtransaction.
  */
-#ifndef QLOG_MODULE_EVENTS_H
-#define QLOG_MODULE_EVENTS_H
+#ifndef QLOG_COMMIT_EVENTS_H
+#define QLOG_COMMIT_EVENTS_H
 
 /*
  * Register the callbacks, from _PG_init while preloading. This is not left to the first use,
@@ -12,4 +12,4 @@
  */
 extern void qlog_events_init(void);
 
-#endif							/* QLOG_MODULE_EVENTS_H */
+#endif							/* QLOG_COMMIT_EVENTS_H */

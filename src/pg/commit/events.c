@@ -18,7 +18,7 @@
 #include "pg/log/audit.h"
 #include "pg/log/heartbeat.h"
 #include "pg/read/give_back.h"
-#include "pg/module/events.h"
+#include "pg/commit/events.h"
 #include "pg/shared/calls.h"
 #include "pg/files/dump_cut.h"
 #include "pg/shared/shmem.h"
@@ -32,7 +32,7 @@
 #include "pg/xact/session_digest.h"
 #include "pg/xact/stage.h"
 #include "pg/xact/dedup.h"
-#include "pg/xact/xact.h"
+#include "pg/commit/xact.h"
 
 static bool may_have_files;		/* some transaction of this process has used qlog */
 static bool awaits_libraries;	/* our part of this commit follows the callbacks of all libraries */

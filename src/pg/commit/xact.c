@@ -1,8 +1,8 @@
 /*
  * xact.c
- *		The transaction callbacks, which turn staged work into entries and settle them.
+ *		The sequence of a commit, which turns staged work into entries and settles them.
  */
-#include "pg/xact/xact.h"
+#include "pg/commit/xact.h"
 
 #include "postgres.h"
 
@@ -16,38 +16,42 @@
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
 #include "pg/base/sqlstates.h"
-#include "pg/base/times.h"
+#include "pg/catalog/record.h"
+#include "pg/change/finish_commit.h"
+#include "pg/change/lockers.h"
+#include "pg/change/seek_removals.h"
+#include "pg/dump/admission.h"
+#include "pg/files/backup.h"
+#include "pg/files/open_files.h"
 #include "pg/log/carry.h"
 #include "pg/log/commit.h"
-#include "pg/log/flush.h"
-#include "pg/xact/async_pushes.h"
-#include "pg/xact/claims.h"
-#include "pg/xact/dedup.h"
-#include "pg/xact/given_back.h"
-#include "pg/xact/late_writes.h"
 #include "pg/log/decisions.h"
 #include "pg/log/dependency.h"
 #include "pg/log/entry.h"
-#include "pg/xact/parts.h"
-#include "pg/log/room.h"
-#include "pg/xact/seen_wal.h"
-#include "pg/xact/stage_finish.h"
+#include "pg/log/flush.h"
 #include "pg/log/heartbeat.h"
-#include "pg/xact/xact_leases.h"
-#include "pg/files/backup.h"
+#include "pg/log/room.h"
+#include "pg/replace/replace.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/in_use.h"
-#include "pg/files/open_files.h"
+#include "pg/xact/async_pushes.h"
+#include "pg/xact/claims.h"
+#include "pg/xact/dedup.h"
+#include "pg/xact/dropped_groups.h"
+#include "pg/xact/given_back.h"
+#include "pg/xact/late_writes.h"
+#include "pg/xact/new_groups.h"
+#include "pg/xact/parts.h"
+#include "pg/xact/pins.h"
+#include "pg/xact/seen_wal.h"
+#include "pg/xact/stage_answer.h"
+#include "pg/xact/stage_finish.h"
+#include "pg/xact/xact_leases.h"
 
 #include "core/base/search.h"
-#include "core/delivery/lease.h"
 #include "core/state/travel.h"
-#include "core/state/walk.h"
 
 #define MASS_ANSWER 1000		/* messages from which an ack counts as a destructive call */
-#define PIN_MESSAGES 8			/* messages of a range that cost as much as finding it */
-
-QlogXactSteps qlog_xact_steps;
 
 /* The plan of the current transaction, in qlog_stage_context(); NULL before PRE_COMMIT. */
 static QcPlan *plan;
@@ -55,23 +59,6 @@ static QcSmallPlan *order;		/* credit for its decision, if it is ordered */
 static bool plan_begun;			/* it may hold a credit or a seq */
 static bool in_parts;			/* further entries may follow (parts.h) */
 static bool catalog_changed;	/* by that plan */
-
-/* So many of qlog_stage.done, from the first on, may have pins of this transaction. */
-static uint32 npinned;
-
-/* Order QlogDone by lease, partition and position. */
-static int
-xact_compare_done(const void *a, const void *b)
-{
-	const QlogDone *x = a;
-	const QlogDone *y = b;
-
-	if (x->lease != y->lease)
-		return x->lease < y->lease ? -1 : 1;
-	if (x->partition != y->partition)
-		return x->partition < y->partition ? -1 : 1;
-	return x->first < y->first ? -1 : x->first > y->first;
-}
 
 /*
  * The sorted ids of all queues that this transaction drops, and of those that it also created.
@@ -229,165 +216,6 @@ xact_entry_flags(uint64 xid, uint64 bytes, bool catalog)
 	return QC_ENTRY_REFERENCED;
 }
 
-static void
-xact_raise_lease_lost(void)
-{
-	ereport(ERROR,
-			(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
-			 errmsg("a lease was lost before the transaction committed"),
-			 errdetail("Messages that the transaction acknowledged have expired, were given back, or were acknowledged, deleted or rescheduled by another transaction."),
-			 errhint("Retry the transaction with a new queue_pop().")));
-}
-
-static QcAckItem
-xact_range_of(const QlogDone *done)
-{
-	return (QcAckItem) {.partition = done->partition, .first = done->first, .count = done->count};
-}
-
-/*
- * Pin the answered range with this number, so that its lease cannot expire and nobody else can answer
- * it until this transaction ends. Returns QC_BUSY if the transaction *other has pinned a message,
- * QC_EXISTS if another has locked one, and QC_NOTFOUND if one is lost. The caller holds the state
- * lock exclusively.
- */
-static QcStatus
-xact_pin_range(uint32 number, VirtualTransactionId *other)
-{
-	const QlogDone *done = &qlog_stage.done[number];
-	QcLease    *lease = qc_lease_by_id(qlog_state, done->lease);
-	uint32		pinner;
-	QcStatus	status;
-
-	Assert(qlog_holds_state_exclusive());
-	if (lease == NULL || QC_AT(qlog_state, QcQueue, lease->queue)->state == QC_QUEUE_DEAD ||
-		(lease->owner != 0 && lease->owner != (uint32) MyProcPid) || qc_lease_expiring(lease))
-		return QC_NOTFOUND;
-	if (qc_claim_foreign(qlog_state, done->partition, done->first, done->count, QLOG_MY_BACKEND) != NULL)
-		return QC_EXISTS;
-	npinned = number + 1;
-	status = qc_lease_pin(qlog_state, lease, xact_range_of(done), QLOG_MY_PINNER, &pinner);
-	if (status == QC_BUSY)
-		*other = qlog_pinner_transaction(pinner);
-	return status;
-}
-
-/* Give up all pins, in short holds of the state lock. Those of committed answers have left with their messages. */
-static void
-xact_unpin_leases(void)
-{
-	uint32		work = 0;
-
-	if (npinned == 0)
-		return;
-	qlog_lock_state();
-	for (const QlogDone *done = qlog_stage.done; done < qlog_stage.done + npinned; done++)
-	{
-		QcLease    *lease;
-
-		if (work >= QC_WALK_SLICE)
-		{
-			qlog_next_slice();
-			work = 0;
-		}
-		work += 1 + done->count / PIN_MESSAGES;
-		lease = qc_lease_by_id(qlog_state, done->lease);
-		if (lease != NULL)
-			qc_lease_unpin(qlog_state, lease, xact_range_of(done), QLOG_MY_PINNER, qlog_monotonic());
-	}
-	qlog_unlock_state();
-	npinned = 0;
-}
-
-/* Wait for the transactions that have locked answered messages, while nothing is held that they may need. */
-static void
-xact_await_lockers(void)
-{
-	for (const QlogDone *done = qlog_stage.done; done < qlog_stage.done + qlog_stage.ndone && qlog_state->claims != 0; done++)
-	{
-		QcClaimant	owner;
-
-		while (qlog_claims_find(done->partition, done->first, done->count, &owner))
-			qlog_claimant_await_answering(owner, NULL, 0);
-	}
-}
-
-/*
- * Check and pin every message that the transaction answers, in short holds of the state lock. Raises
- * 40001 if one is lost. If another commit has pinned one, wait for its outcome, because it may fail.
- * All transactions pin in ascending order, so these waits cannot form a cycle. With `tries`, return
- * false instead of raising or waiting. A transaction with dedup ids gets false if it meets a lock.
- */
-static bool
-xact_pin_leases(bool tries)
-{
-	uint32		ndone = qlog_stage.ndone;
-	QlogDone   *done = qlog_stage.done;
-	uint32		at = 0;
-
-	if (ndone == 0 || npinned > 0)
-		return true;
-	qlog_stage_prefault_removals(ndone);
-	qlog_stage_unindex(0);
-	qsort(done, ndone, sizeof(QlogDone), xact_compare_done);
-	while (at < ndone)
-	{
-		QcStatus	status = QC_OK;
-		VirtualTransactionId other = {0};
-		uint32		work = 0;
-
-		qlog_lock_state();
-		while (at < ndone && work < QC_WALK_SLICE && (status = xact_pin_range(at, &other)) == QC_OK)
-			work += 1 + done[at++].count / PIN_MESSAGES;
-
-		/* Reserve now to save a lock acquisition, unless the checkpointer is throttling writers. */
-		if (at == ndone && plan_begun && plan->xid == 0 && work + plan->neffects < QC_WALK_SLICE &&
-			pg_atomic_read_u32(&qlog_shared->brake_ms) == 0)
-			(void) qlog_append_prepare_in_passing(plan);
-		qlog_unlock_state();
-		if (status != QC_OK && tries)
-			return false;
-		if (status == QC_BUSY)
-			(void) VirtualXactLock(other, true);
-		else if (status == QC_EXISTS)
-		{
-			/* The locker may want our messages, so the pins are given back. */
-			xact_unpin_leases();
-			if (qlog_stage.dedups.count > 0)
-				return false;
-			xact_await_lockers();
-			at = 0;
-		}
-		else if (status != QC_OK)
-			xact_raise_lease_lost();
-		if (at < ndone)
-			qlog_yield_state();
-	}
-	return true;
-}
-
-bool
-qlog_xact_try_pin(void)
-{
-	if (xact_pin_leases(true))
-		return true;
-	xact_unpin_leases();
-	return false;
-}
-
-/* The locker may want the dedup ids that the commit has claimed, and the deadlock detector sees no wait for these. */
-bool
-qlog_xact_pin_with_ids(void)
-{
-	if (xact_pin_leases(false))
-		return true;
-	qlog_dedup_give_back();
-	qlog_parts_admit_purges();
-	xact_await_lockers();
-	qlog_parts_exclude_purges_before_dedup();
-	return false;
-}
-
 /* Does the transaction pop, answer or redrive messages, or reuse dedup ids, and so depend on the commits of others? */
 static bool
 xact_consumes(void)
@@ -489,7 +317,7 @@ xact_pre_commit_without_entry(void)
 	if (synchronous_commit > SYNCHRONOUS_COMMIT_OFF && xact_consumes())
 		qlog_dependency_flush();
 	if (qlog_stage.fences)
-		(void) xact_pin_leases(false);
+		qlog_pins_take(NULL);
 	qlog_stage.closed = true;
 	qlog_heartbeat_pre_commit(NULL, xact_answers_many());
 }
@@ -504,6 +332,7 @@ xact_pre_commit_without_entry(void)
 static void
 xact_pre_commit(void)
 {
+	bool		has_cordons;
 	Dropped		dropped;
 	uint64		xid;
 	QcOp	   *ops;
@@ -536,24 +365,33 @@ xact_pre_commit(void)
 		 * refer.
 		 */
 		if (TransactionIdIsValid(GetTopTransactionIdIfAny()))
-			qlog_xact_steps.record();
+			qlog_record_commit();
 		xact_pre_commit_without_entry();
 		return;
 	}
 
 	/*
-	 * 2. Complete the work. The rooms above may stage more (xact.h). Then discard what a drop
-	 * makes pointless, and claim the dedup ids that the pushes have not claimed.
+	 * 2. Complete the work. Purges and seeks wait for the locks on their messages, and the changes of
+	 * groups are checked. Deletes, reschedules and replacements of queues then stage their operations.
 	 */
 	qlog_gate_check();
-	xact_await_lockers();
-	qlog_xact_steps.finish();
-	qlog_xact_steps.prepare();
+	qlog_pins_await_lockers();
+	has_cordons = qlog_lockers_exclude();
+	if (qlog_stage.ngroups > 0)
+		qlog_new_groups_choose_starts();
+	qlog_dropped_groups_check();
+	if (has_cordons)
+		qlog_seek_removals_report();
+	qlog_finish_stage(has_cordons);
+	qlog_replace_stage();
+	qlog_admission_stage();
+
+	/* Discard what a drop makes pointless, and claim the dedup ids that the pushes have not claimed. */
 	dropped = xact_dropped_queues();
 	xact_supersede_dropped(&dropped);
 	qlog_parts_exclude_purges_before_dedup();
 	if (qlog_stage.dedups.count > 0)
-		qlog_xact_steps.claim_ids();
+		qlog_finish_claim_ids();
 
 	/*
 	 * 3. Choose between a joint and a queue-only commit. Work that rests on unflushed WAL gets an
@@ -567,7 +405,7 @@ xact_pre_commit(void)
 		qlog_seen_wal_follow();
 	xid = xact_choose_xid();
 	if (xid != 0)
-		qlog_xact_steps.record();
+		qlog_record_commit();
 	catalog_changed = xact_changes_catalog();
 	if (catalog_changed)
 	{
@@ -591,7 +429,7 @@ xact_pre_commit(void)
 	{
 		(void) GetTopTransactionId();
 		xid = xact_choose_xid();
-		qlog_xact_steps.record();
+		qlog_record_commit();
 	}
 	if (xid != 0)
 		qlog_decisions_bound_answers(xact_count_answers());
@@ -614,7 +452,7 @@ xact_pre_commit(void)
 	 */
 	if (in_parts)
 	{
-		(void) xact_pin_leases(false);
+		qlog_pins_take(NULL);
 		qlog_parts_log_leading(xid, xact_entry_flags);
 	}
 
@@ -638,7 +476,7 @@ xact_pre_commit(void)
 
 		/* The plan exists by now, so the hold that pins the answers can also make its reservation. */
 		if (!in_parts)
-			(void) xact_pin_leases(false);
+			qlog_pins_take(plan);
 		qlog_commit_pre(plan);
 		MemoryContextSwitchTo(caller);
 	}
@@ -646,19 +484,22 @@ xact_pre_commit(void)
 	/* 8. Log the remaining entries of split work. */
 	if (in_parts)
 		qlog_parts_log(plan, xid, xact_entry_flags);
-	qlog_xact_steps.logged();
+
+	/* 9. The successors of replaced queues exist by now, so fill them. */
+	qlog_replace_fill();
+	qlog_admission_fill();
 
 	/* A synchronous push must not survive without the earlier pushes to its queue (C25). */
 	qlog_async_pushes_pre_commit(xid == 0 ? plan : NULL);
 
 	/*
-	 * 9. A queue-only transaction writes the rows of its queues only now, so that its entry is not
+	 * 10. A queue-only transaction writes the rows of its queues only now, so that its entry is not
 	 * joint.
 	 */
 	if (xid == 0)
-		qlog_xact_steps.record();
+		qlog_record_commit();
 
-	/* 10. Provide a commit record at which a restore can stop before this work (heartbeat.h). */
+	/* 11. Provide a commit record at which a restore can stop before this work (heartbeat.h). */
 	qlog_heartbeat_pre_commit(plan, xact_answers_many());
 }
 
@@ -669,7 +510,7 @@ xact_reset(void)
 	plan = NULL;
 	order = NULL;
 	plan_begun = catalog_changed = in_parts = false;
-	npinned = 0;
+	qlog_pins_forget();
 	qlog_given_back_end();
 	qlog_async_pushes_reset();
 	qlog_in_use_end();
@@ -692,14 +533,14 @@ xact_commit(void)
 		qlog_parts_settle(true);
 	qlog_async_pushes_commit(plan_begun && plan->xid == 0 ? plan : NULL);
 	if (qlog_stage.fences)
-		xact_unpin_leases();
-	qlog_xact_steps.finished(true);
+		qlog_pins_release();
+	qlog_finish_end(true);
 	qlog_dedup_end(plan_begun && !in_parts);
 	if (catalog_changed)
 		pg_atomic_fetch_add_u32(&qlog_shared->catalog_generation, 1);
 	qlog_xact_leases_commit();
 	qlog_stage_release_claims(0);
-	qlog_xact_steps.ended(true);
+	qlog_replace_end(true);
 	qlog_carry_end_xact(true);
 	xact_reset();
 }
@@ -717,8 +558,8 @@ xact_abort(void)
 		qlog_commit_abort(plan);
 
 	/* Only now may the leases expire, because a follower must learn of the rollback first (W6). */
-	xact_unpin_leases();
-	qlog_xact_steps.finished(false);
+	qlog_pins_release();
+	qlog_finish_end(false);
 	qlog_dedup_end(false);
 	if (order != NULL)
 		qlog_append_cancel(&order->plan);
@@ -729,7 +570,7 @@ xact_abort(void)
 	}
 	qlog_xact_leases_abort(0);
 	qlog_stage_release_claims(0);
-	qlog_xact_steps.ended(false);
+	qlog_replace_end(false);
 	qlog_carry_end_xact(false);
 
 	/* PostgreSQL aborts an exiting session only after our own exit callback has run. */
