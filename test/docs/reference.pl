@@ -1,14 +1,15 @@
 #!/usr/bin/perl
-# reference.pl FROM TO: reads the reference in the directory FROM, and writes it up to date into TO.
-# It needs a new cluster with qlog and qlog_jobs, which it finds by the PG* variables. "make reference" and a test run it.
+# reference.pl FROM TO [PAGE...]: reads the reference in the directory FROM, and writes it up to date into TO.
+# It needs a cluster with qlog and qlog_jobs, which it finds by the PG* variables. "make reference" and a test run it.
+# If pages are named, as in "push views", it renews and checks only those. The page "index" is reference.md.
 #
-# The pages are written by hand, with a section "## name" for each function, view and type. This program fills in the
-# summaries from the COMMENTs, the signatures, the errors, the types of columns, the facts of settings, and the index.
+# The pages are written by hand, with a section "## name" or "### name" for each function, view and type. This program fills in
+# the summaries from the COMMENTs, the signatures, the facts of settings, and the index.
 # It fails if an object, argument, column or setting is not described, or no longer exists.
-# A routine's section must begin with an example, and then have its arguments, its errors and its privileges, before any subsection.
 #
-# An argument is described by an item "- `name`: ..." in its section, or among the common ones in reference.md. A column is
-# described by a row of a table. The words "arguments are as in `other`" and "columns are as in `other`" cover the rest.
+# An argument is described by its function's summary, by an item "- `name`: ..." in its section, or by such an item under
+# "## Common arguments" on its page or in reference.md. A column is described by a row of a table "| column | meaning |".
+# The words "arguments are as in `other`" and "columns are as in `other`" cover the rest.
 
 use strict;
 use warnings;
@@ -19,8 +20,11 @@ use IPC::Run ();
 use JSON::PP;
 use List::Util qw(uniq);
 
-my ($from, $to) = @ARGV;
-my (%forms, @common_arguments, @described, @faults);
+my ($from, $to, @chosen) = @ARGV;
+my (%forms, @described, @faults);
+
+# An object's section: the level of its heading, its name, and its text up to the next heading that is not below it.
+my $section = qr/^(\#{2,3}) ([a-z]\w+)\n(.*?)(?=^\#\# |^\1 |\z)/ms;
 
 # The SQLSTATEs that a COMMENT may list without an explanation. reference.md explains them once for all functions.
 my %usual = map { $_ => 1 } qw(22004 25006 42501 42602 42622 42704 42939 53100 53200 55006 57P03 58030 XX000 XX001);
@@ -148,26 +152,6 @@ sub check_errors
 	return;
 }
 
-# Checks the order of a routine's section, and fills in its errors. The COMMENTs of qlog_jobs list none, so its pages have their own.
-sub renew_entry
-{
-	my ($name, $text) = @_;
-	my ($example, $rest) = $text =~ /\A```sql\n(.*?)^```\n(.*?)(?:^### |\z)/ms;
-	my ($errors) = map { comment_of($_) =~ /^Errors: (.*)\./m } @{ $forms{$name} };
-	my $usual_link = '[the usual ones](../reference.md#usual-errors)';
-
-	check_errors($name);
-	push @faults, "$name does not begin with an example of it" unless ($example // '') =~ /\b$name\(/;
-	push @faults, "$name does not end with its errors and privileges" unless ($rest // '') =~ /^\*\*Errors:\*\*.*\n\n\*\*Privileges:\*\* .+\n+\z/m;
-	return $text =~ s/^\*\*Errors:\*\*\K$/ only $usual_link./mr unless defined $errors;
-
-	# A comma within parentheses belongs to an explanation. The line on privileges explains 42501.
-	my @special = grep { !$usual{$_} && !/^42501/ } map { s/^and //r } split /, (?![^(]*\))/, $errors;
-	my $list = @special ? mark_names(join ', ', @special) . ', and' : 'only';
-
-	return $text =~ s/^\*\*Errors:\*\*\K.*/ $list $usual_link./mr;
-}
-
 # Returns what the catalog says about an object. The summary is that of its plain form.
 sub synopsis
 {
@@ -186,30 +170,43 @@ sub synopsis
 # Checks the section of one object, and returns it with its generated parts renewed.
 sub renew_section
 {
-	my ($name, $text) = @_;
+	my ($level, $name, $text, @common_arguments) = @_;
 
 	push @described, $name;
 
-	my $forms = $forms{$name} or return $text;
-	my $columns = $forms->[0]{columns} // {};
+	my $forms = $forms{$name} or return "$level $name\n$text";
+	my $synopsis = synopsis($name);
 	my $written = $text =~ s/\A\n(?:<!--catalog-->.*?<!--end-->\n\n?)?//sr;
-	my ($rows) = ($written =~ /^\| column \|.*\n.*\n((?:\|.*\n)+)/m, '');
+	my $rows = join '', $written =~ /^\| columns? \|.*\n.*\n((?:\|.*\n)+)/mg;
 	my $inherited = sub {
 		my ($kind) = @_;
 		return map { real_names($_, $kind) } $written =~ /\b$kind are as in \[?`(\w+)`/g;
 	};
-	my $types = sub {
-		my @types = map { short_types($columns->{$_} // '') } names_in("$_[0]");
-		return uniq(@types) == 1 ? $types[0] : join ', ', @types;
-	};
-	my $typed = $rows =~ s/^\|([^|]*)\|[^|]*/"|$1| " . $types->($1) . ' '/mger;
 
-	$written = renew_entry($name, $written) if defined $forms->[0]{result};
+	check_errors($name);
 	compare_names("$name: argument", [ listed_names($written) ], [ real_names($name, 'arguments') ],
-		@common_arguments, $inherited->('arguments'));
-	compare_names("$name: column", [ map { names_in($_) } $rows =~ /^\|([^|]*)/mg ], [ keys %$columns ], $inherited->('columns'));
-	$written =~ s/\| type \| meaning \|\n.*\n\K\Q$rows\E/$typed/;
-	return "\n<!--catalog-->\n\n" . synopsis($name) . "<!--end-->\n\n$written";
+		@common_arguments, names_in($synopsis), $inherited->('arguments'));
+	compare_names("$name: column", [ map { names_in($_) } $rows =~ /^\|([^|]*)/mg ], [ real_names($name, 'columns') ], $inherited->('columns'));
+	return "$level $name\n\n<!--catalog-->\n\n$synopsis<!--end-->\n\n$written";
+}
+
+# Returns the arguments that a page describes once for many functions.
+sub common_arguments
+{
+	my ($text) = @_;
+
+	return map { listed_names($_) } $text =~ /^## Common arguments\n(.*?)(?=^#+ |\z)/ms;
+}
+
+# Checks a page, and returns it with all its sections renewed.
+sub renew_page
+{
+	my ($text, @of_all_pages) = @_;
+	my @common = common_arguments($text);
+	my @real = map { real_names($_, 'arguments') } keys %forms;
+
+	compare_names('common argument', \@common, \@real, @real);
+	return $text =~ s/$section/renew_section("$1", "$2", "$3", @common, @of_all_pages)/ger =~ s/\n+\z/\n/r;
 }
 
 # Fills in each setting's row behind its name and its meaning.
@@ -222,26 +219,36 @@ sub renew_settings
 	return $text =~ s/$row/join '', map { " $_ |" } @{ $settings->{$1} || [] }/ger;
 }
 
+sub is_chosen
+{
+	my ($name) = @_;
+
+	return !@chosen || grep { $_ eq $name } @chosen;
+}
+
 my $catalog = decode_json(query(slurp("$FindBin::Bin/reference.sql")));
 my $index = slurp("$from/reference.md");
+my @pages = map { m{([\w-]+)\.md\z} } glob "'$from'/reference/*.md";
 
-@common_arguments = listed_names($index =~ /^## Common arguments\n(.*?)^## /ms);
+compare_names('page', \@chosen, [ 'index', @pages ], 'index', @pages);
 
 # The longest plain form of each function comes first.
 push @{ $forms{ $_->{name} } }, $_
   foreach sort { is_plain($b) <=> is_plain($a) || arguments_of($b) <=> arguments_of($a) } @{ $catalog->{objects} };
 make_path("$to/reference");
-foreach my $page (uniq $index =~ m{\((reference/[\w-]+\.md)\)}g)
+foreach my $name (@pages)
 {
+	my $page = "reference/$name.md";
 	my $text = slurp("$from/$page");
-	my $links = join ', ', map { "[`$_`]($page#$_)" } $text =~ /^## ([a-z]\w+)$/mg;
+	my $links = join ', ', map { "[`$_`]($page#$_)" } $text =~ /^#{2,3} ([a-z]\w+)$/mg;
+	my $is_listed = $links eq '' || $index =~ s/^\| \[[^]]*\]\(\Q$page\E\) \|\K.*/ $links |/m;
 
-	$text =~ s/^## ([a-z]\w+)\n\K(.*?)(?=^## |\z)/renew_section($1, $2)/msge;
-	$text = renew_settings($text, $catalog->{settings}) if $page eq 'reference/settings.md';
+	push @faults, "the index has no row for $page" if !$is_listed && is_chosen('index');
+	next unless is_chosen($name);
+	$text = renew_page($text, common_arguments($index));
+	$text = renew_settings($text, $catalog->{settings}) if $name eq 'settings';
 	write_page($page, $text);
-	$index =~ s/^\| \[[^]]*\]\(\Q$page\E\) \|\K.*/ $links |/m;
 }
-$index =~ s/^## (qlog_\w+)\n\K(.*?)(?=^## |\z)/renew_section($1, $2)/msge;
-write_page('reference.md', $index);
-compare_names('object', \@described, [ keys %forms ]);
+write_page('reference.md', renew_page($index)) if is_chosen('index');
+compare_names('object', \@described, [ keys %forms ], @chosen ? keys %forms : ());
 die map { "doc/reference: $_\n" } @faults if @faults;

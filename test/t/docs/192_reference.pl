@@ -12,8 +12,16 @@ use Test::More;
 my $inputs = $ENV{TEST_INPUTS} or die 'TEST_INPUTS is not set';
 my $node = QlogNode->started('main', conf => ['fsync = off']);
 my $renewed = PostgreSQL::Test::Utils::tempdir;
-my @pages = map { "doc/reference/$_.md" } qw(push consume views queues handlers server);
-my @pages_of_jobs = map { "doc/reference/$_.md" } qw(outcomes flows steps jobs);
+my @pages = map { "doc/reference/$_.md" } qw(push consume failures views queues handlers server);
+my @pages_of_jobs = ('doc/reference/jobs.md');
+
+# Returns the generated signatures of a page.
+sub signatures_of
+{
+	my ($page) = @_;
+
+	return map { split /^(?=\w)/m } slurp_file("$inputs/$page") =~ /^<!--catalog-->\n\n```text\n(.*?)^```$/msg;
+}
 
 $node->sql('create extension qlog_jobs');
 local @ENV{qw(PGHOST PGPORT PGDATABASE)} = ($node->host, $node->port, 'postgres');
@@ -25,10 +33,27 @@ foreach my $path ('reference.md', 'reference')
 	is($difference, '', qq{doc/$path is up to date ("make reference" renews it)});
 }
 
+# The generator notices what a page lacks, and what the catalog lacks.
+foreach my $case (
+	[ 'push', '## queue_push_row', '## queue_push_rows', qr/object queue_push_rows does not exist.*object queue_push_row is not described/s ],
+	[ 'push', '- `ttl`:', '- `ttls`:', qr/queue_push: argument ttls does not exist.*queue_push: argument ttl is not described/s ],
+	[ 'consume', '| `attempt` |', '| `try` |', qr/qlog_message: column try does not exist.*column attempt is not described/s ],
+	[ 'settings', '| `qlog.buffers` |', '| `qlog.buffer` |', qr/setting qlog.buffer does not exist.*setting qlog.buffers is not described/s ])
+{
+	my ($page, $right, $wrong, $fault) = @$case;
+	my $spoiled = PostgreSQL::Test::Utils::tempdir;
+
+	system_or_bail('cp', '-r', "$renewed/.", $spoiled);
+	unlink "$spoiled/reference/$page.md";
+	append_to_file("$spoiled/reference/$page.md", slurp_file("$renewed/reference/$page.md") =~ s/\Q$right\E/$wrong/r);
+	ok(!IPC::Run::run([ $^X, "$inputs/test/docs/reference.pl", $spoiled, $spoiled ], '2>', \$faults), "the generator fails with $wrong");
+	like($faults, $fault, 'and says why');
+}
+
 # All pages run in one database, as they do for a reader.
 page_database($node, 'shop');
 $node->safe_psql('shop', 'create extension qlog_jobs schema qlog');
-page_sql_ok($node, 'shop', $_, 'app') foreach @pages_of_jobs, @pages;
+page_sql_ok($node, 'shop', $_, 'app') foreach grep { slurp_file("$inputs/$_") =~ /^```sql$/m } @pages_of_jobs, @pages;
 
 # The values of the required arguments, by name or else by type. An optional argument gets its printed default.
 my %value = (
@@ -69,7 +94,7 @@ sub call_of
 	return ($target ? "$name of a $target" : $name, ($call // 'SELECT ') . "qlog.$name(" . join(', ', @arguments) . ')');
 }
 
-my %calls = map { call_of($_) } map { split /^(?=\w)/m, $_->{code} } map { page_blocks($_, 'text') } @pages;
+my %calls = map { call_of($_) } map { signatures_of($_) } @pages;
 
 # The pops also take a list of queues, beside all other arguments.
 $calls{"$_ of a list"} = $calls{$_} =~ s/'q'/ARRAY['q'], fair => true/r foreach qw(queue_pop queue_pop_json);
@@ -99,7 +124,7 @@ is_deeply(\%states, { map { $_ => $refused{$_} // '00000' } keys %calls }, 'each
   or diag $errors;
 
 # The sample values name no job or flow, so many routines of qlog_jobs refuse them. But each call must find exactly one routine.
-my %calls_of_jobs = map { call_of($_->{code}) } map { page_blocks($_, 'text') } @pages_of_jobs;
+my %calls_of_jobs = map { call_of($_) } map { signatures_of($_) } @pages_of_jobs;
 (undef, $printed, $errors) = $node->psql('shop', join('', map { "$_;\n\\echo state: :SQLSTATE\n" } sort values %calls_of_jobs), on_error_stop => 0);
 is(scalar(grep { !/^42(?!704)/ } $printed =~ /^state: (\w+)$/mg), scalar keys %calls_of_jobs, 'so can the signatures of qlog_jobs') or diag $errors;
 $node->stop;
