@@ -1,4 +1,4 @@
-# Builds the images and the Debian packages of a tag such as v1.7.0, for amd64 and arm64. See doc/containers.md.
+# Builds the images and the Debian packages of a tag such as v1.7.0, for amd64 and arm64. See doc/install.md.
 # Each architecture builds on a runner of its own, because an emulator would take many times as long.
 name: release
 

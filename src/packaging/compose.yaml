@@ -1,4 +1,4 @@
-# A server for development, the console and an example worker. See doc/containers.md.
+# A server for development, the console and an example worker. See doc/install.md#in-a-container.
 #
 #   docker compose -f src/packaging/compose.yaml up --build
 name: qlog

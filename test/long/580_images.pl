@@ -1,4 +1,4 @@
-# Builds each image of src/packaging/Containerfile, and runs it as compose.yaml and doc/containers.md say.
+# Builds each image of src/packaging/Containerfile, and runs it as compose.yaml and doc/install.md say.
 #
 # Needs: buildah mmdebstrap iproute2 e2fsprogs python3-psycopg
 # Needs from conda-forge: docker-compose
@@ -21,7 +21,7 @@ QlogContainers::set_up();
 
 my $source = $ENV{TEST_SOURCE};
 my $scratch = PostgreSQL::Test::Utils::tempdir;
-my $page = join '', map { slurp_file("$source/doc/$_.md") } qw(containers kubernetes);
+my $page = join '', map { slurp_file("$source/doc/$_") } qw(install.md examples/kubernetes_workers.yaml examples/cloudnativepg_cluster.yaml);
 my $compose = "$ENV{TEST_CONDA}/bin/docker-compose";
 my %services = %{ decode_json(output_of($compose, '-f', "$source/src/packaging/compose.yaml", qw(config --format json)))->{services} };
 my %client = $page =~ /^export (.*)/m ? map { split /=/ } split ' ', $1 : die 'the page sets no variables';
@@ -106,8 +106,8 @@ foreach my $database (qw(shop postgres test_shop))
 }
 is(sql('test_shop', 'SET ROLE app', q{SELECT state FROM job_status('own', queue_push('own', '1'))}), 'ready', '... also for an ordinary owner');
 
-output_of(@client, 'bash', '-ec', (page_blocks('doc/tour.md', 'bash'))[0]{code});
-my $python = IPC::Run::start([ @python, file_with('worker.py', (page_blocks('doc/tour.md', 'python'))[0]{code}) ], '&>', "$scratch/python.out");
+psql('shop', '-f', "$source/doc/examples/tour.sql");
+my $python = IPC::Run::start([ @python, "$source/doc/examples/tour.py" ], '&>', "$scratch/python.out");
 ok(holds(q{count(*) = 1 FROM qlog_messages WHERE state = 'dead' AND last_error ~ 'bad address'}), "the tour's worker in Python makes its dead letter");
 $python->kill_kill;
 like(slurp_file("$scratch/python.out"), qr/^mail to ann@/m, '... and sends its mail');
@@ -125,7 +125,7 @@ sql('shop', q{SELECT queue_push('mail', '{"to": "joe@example.com"}')});
 $worker = QlogContainers->new(
 	'localhost/qlog-worker',
 	environment => \%client,
-	volumes => [ file_with('tour.mjs', (page_blocks('doc/tour.md', 'js'))[0]{code}) . ':/app/tour.mjs:ro' ],
+	volumes => [ file_with('tour.mjs', example_block('tour.mjs')->{code}) . ':/app/tour.mjs:ro' ],
 	command => [qw(node tour.mjs)]);
 chmod 0644, "$scratch/tour.mjs";
 $worker->start;
@@ -159,7 +159,7 @@ sql('shop', 'ALTER SYSTEM SET qlog.disk_high_pct = 100', 'SELECT pg_reload_conf(
 ok(await(sub { eval { sql('shop', q{SELECT queue_push('mail', '1'), public.queue_push('mail', '2')}) } }), 'qlog is in the schema public');
 $server->run('pg_dump', '--host=127.0.0.1', '--file', "$mount_point/shop.sql", "user=postgres password=$client{PGPASSWORD} dbname=shop");
 
-my ($upgrade) = grep { /CREATE EXTENSION/ } map { $_->{code} } page_blocks('doc/containers.md', 'sql');
+my ($upgrade) = grep { /CREATE EXTENSION/ } map { $_->{code} } page_blocks('doc/install.md', 'sql');
 is(sql('shop', $upgrade, q{SELECT count(*) FROM qlog.queue_pop('mail', 2)}), 2, "the manual's CREATE EXTENSION keeps the messages");
 sql('shop', 'CREATE DATABASE other');
 is(sql('other', 'CREATE EXTENSION qlog', 'SELECT count(*) FROM public.qlog_queues'), 0, 'a new database can create qlog itself');

@@ -22,7 +22,7 @@ sub complaints_about
 	return IPC::Run::run([ "$ENV{TEST_CONDA}/bin/actionlint", '-' ], '<', \$workflow, '&>', \$said) ? '' : $said || 'it failed';
 }
 
-my ($job) = grep { /^jobs:/m } map { $_->{code} } page_blocks('doc/containers.md', 'yaml');
+my $job = example_block('github_actions.yaml')->{code};
 is(complaints_about($job), '', "the manual's job");
 like(complaints_about($job =~ s/services:/service:/r), qr/unexpected key "service"/, '... and not with a wrong key');
 

@@ -1,5 +1,5 @@
 # Replays the restore job of Crunchy's operator: pgBackRest restores, and the WAL is replayed under a configuration file
-# that preloads nothing. That fails, unless the restore has the options of doc/kubernetes.md.
+# that preloads nothing. That fails, unless the restore has the options of doc/examples/crunchy_restore.yaml.
 #
 # Needs: pgbackrest
 
@@ -15,7 +15,7 @@ QlogNode::plain_layout();
 
 my $dir = PostgreSQL::Test::Utils::tempdir_short();
 my @pgbackrest = ('pgbackrest', "--config=$dir/conf", '--stanza=main');
-my @options = map { $_->{code} =~ /- (--recovery-option=\S+)/g } page_blocks('doc/kubernetes.md', 'yaml');
+my @options = example_block('crunchy_restore.yaml')->{code} =~ /- (--recovery-option=\S+)/g;
 my $node = QlogNode->started('main', init => { allows_streaming => 1 },
 	conf => [ 'qlog.shards = 4', 'archive_mode = on', "archive_command = '@pgbackrest archive-push %p'" ]);
 my ($pgdata, $host, $port) = ($node->data_dir, $node->host, $node->port);

@@ -75,7 +75,7 @@ raise_versions() {
   sed -i "s/^default_version = .*/default_version = '$next'/" qlog.control sql/qlog_jobs.control
   sed -i -E "1,10s/^( *\"version\": |version = )\"$pattern\.[0-9]+\"/\1\"$next_release\"/" \
     src/clients/node/package.json src/clients/python/pyproject.toml src/console/package{,-lock}.json
-  sed -i -E "s/:$pattern\.[0-9]+-/:$next_release-/" doc/{containers,kubernetes}.md
+  sed -i -E "s/:$pattern\.[0-9]+-/:$next_release-/" doc/examples/{github_actions,cloudnativepg_cluster}.yaml
   sed -i -E "s/^(#define QC_THIS_RELEASE|THIS_RELEASE =) \"[0-9.]+\"/\1 \"$next_release\"/" \
     src/core/base/release.h src/clients/python/qlog_pg/command.py
 }

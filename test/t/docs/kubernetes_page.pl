@@ -1,4 +1,4 @@
-# The queries of doc/kubernetes.md, as a member of pg_monitor: that for KEDA in each state of a queue, and those for CloudNativePG.
+# The queries for Kubernetes, as a member of pg_monitor: that for KEDA in each state of a queue, and those for CloudNativePG.
 
 use strict;
 use warnings;
@@ -9,7 +9,7 @@ use QlogPage;
 use Test::More;
 
 my $node = QlogNode->started('main');
-my ($need) = map { $_->{code} =~ /^ +query: \|\n(.*)/ms } page_blocks('doc/kubernetes.md', 'yaml');
+my ($need) = example_block('kubernetes_workers.yaml')->{code} =~ /^ +query: \|\n(.*)/ms;
 
 page_database($node, 'shop');
 $node->safe_psql('shop', 'create extension qlog_jobs schema qlog');
@@ -67,7 +67,7 @@ my @states = (
 	[ 'a busy key', 1, '{}', pushes(100, "partition => 'k'"), pops(1) ],
 	[ 'a missing queue', 0, '{}', q{select queue_drop('mail')} ],
 
-	# The page says that these count too much until a worker pops.
+	# The manifest says that these count too much until a worker pops.
 	[ 'expired jobs', 100, '{}', @expired ],
 	[ 'expired jobs after a pop', 0, '{}', @expired, pops(1) ],
 	[ 'two idle keys', 100, '{}', $two_keys ],
