@@ -21,7 +21,7 @@ from producers import CALLERS
 from stream import HANDLERS
 
 TOP = Path(__file__).resolve().parents[2]
-PAGES = ("README.md", "doc/benchmarks.md", "doc/operations/memory.md")
+PAGES = ("README.md", "doc/benchmarks.md", "doc/operations/memory-and-disk.md")
 CLIENTS = {1: "1 client", 16: "16 clients", 64: "64 clients"}
 
 # The label of a row, the comparison that has its figures, and our side in it.

@@ -1,4 +1,4 @@
-# The commands of the page about devices, on two ext4 images: the mounts by UUID, a device that fails, a restore and a rebuilt standby.
+# The scripts mount_log.sh and refill_mounts.sh of doc/examples, on two ext4 images: the mounts by UUID, a device that fails, a restore and a rebuilt standby.
 # The test has a mount namespace and an /etc/fstab of its own. Root runs only the commands that the test sends to it.
 #
 # Needs: e2fsprogs mount
@@ -73,12 +73,11 @@ BEGIN
 
 use PostgreSQL::Test::Utils;
 use QlogNode;
-use QlogPage;
 use Test::More;
 
 QlogNode::plain_layout();
 
-my ($move, $empty, $restore, $rebuild) = map { $_->{code} } page_blocks('doc/operations/devices.md', 'sh');
+my ($move, $refill) = map { "bash '$ENV{TEST_INPUTS}/doc/examples/$_.sh'" } qw(mount_log refill_mounts);
 my $node = QlogNode->started('main', init => { allows_streaming => 1 }, conf => [ 'qlog.shards = 3', 'qlog.segment_size = 1MB', 'wal_keep_size = 64MB' ]);
 my $pgdata = abs_path($node->data_dir);
 
@@ -88,7 +87,7 @@ sub as_root
 	return readline($to_root) eq "0\n";
 }
 
-sub as_owner { return system_log('bash', '-e', '-c', "PGDATA='$pgdata'\n$_[0]") == 0 }
+sub as_owner { return system_log('bash', '-e', '-c', "export PGDATA='$pgdata'\n$_[0]") == 0 }
 
 sub fill
 {
@@ -111,7 +110,7 @@ $node->sql(q{create table twin (queue text, payload int); create sequence number
 fill($node);
 $node->stop;
 
-ok(as_root("device=$devices[$_ - 1]\n" . $move =~ s{/q1$}{/q$_}mr), "log $_ is moved") foreach 1, 2;
+ok(as_root("$move '$pgdata/qlog/qlog/q$_' $devices[$_ - 1]"), "log $_ is moved") foreach 1, 2;
 like(slurp_file('/etc/fstab'), qr{\A(?:UUID=[-0-9a-f]{36} \Q$pgdata\E/qlog/qlog/q[12] ext4 .*\n){2}\z}, 'fstab names both by UUID');
 $node->start;
 agrees(30, 'after the move');
@@ -147,9 +146,9 @@ $node->backup('base');
 $node->sql(q{select queue_create('later')});
 fill($node);
 $node->stop;
-ok(as_owner($empty), 'PGDATA is emptied');
+ok(as_owner("$refill empty"), 'PGDATA is emptied');
 is((run_command([ 'find', $pgdata, '-mindepth', '1', '-printf', '%P\n' ]))[0] =~ s/q2/q1/r, "qlog\nqlog/qlog\nqlog/qlog/q1\nqlog/qlog/q1", 'only the mount points are left');
-ok(as_owner("backup='" . $node->backup_dir . "/base'\n$restore"), 'the backup is copied in');
+ok(as_owner("$refill restore '" . $node->backup_dir . "/base'"), 'the backup is copied in');
 $node->start;
 agrees($rows, 'after the restore');
 $node->stop;
@@ -160,7 +159,7 @@ my $primary = QlogNode->new('primary');
 $primary->init_from_backup($node, 'base');
 $primary->start;
 fill($primary);
-ok(as_owner($empty . 'primary="' . $primary->connstr . "\"\n$rebuild"), 'the standby is rebuilt');
+ok(as_owner(qq{$refill empty; $refill standby "} . $primary->connstr . '"'), 'the standby is rebuilt');
 $node->append_conf('postgresql.conf', 'port = ' . $node->port);
 $node->start;
 fill($primary);
