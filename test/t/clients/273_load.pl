@@ -70,14 +70,15 @@ program_help_ok('qlog_load');
 program_version_ok('qlog_load');
 program_options_handling_ok('qlog_load');
 
-my ($example) = page_blocks('doc/howto/load-and-export.md', 'sh');
-my ($with_copy) = page_blocks('doc/howto/load-and-export.md', 'bash');
+my ($example) = page_blocks('doc/operations/backup.md#load-messages-from-a-file', 'sh');
+my $with_copy = example_block('load_with_copy.sh');
 page_database($node, 'shop');
 is_deeply([ run_command([ 'sh', '-ec', "cd '$dir'; export PGUSER=app; $example->{code}" ]) ],
 	[ $example->{output} =~ s/\n\z//r, '' ], 'the commands of the manual print what it says');
 is_deeply([ run_command([ 'sh', '-ec', "export PGUSER=app PGDATABASE=shop; $with_copy->{code}" ]) ],
 	[ $with_copy->{output} =~ s/\n\z//r, '' ], 'and so does its COPY');
-page_sql_ok($node, 'shop', 'doc/howto/load-and-export.md', 'app');
+$node->safe_psql('shop', q{set role app; select queue_push('orders', '1'), queue_push('orders', '2'); select queue_reject(lease_id) from queue_pop('orders')});
+block_sql_ok($node, 'shop', example_block($_), 'app') foreach qw(export_queue.sql import_queue.sql);
 is($node->safe_psql('shop', q{select queue, payload, state from qlog.qlog_messages where queue ~ '_orders' order by 1}),
 	"dead_orders|1|ready\nnew_orders|2|ready", 'the move keeps the dead letter apart');
 
@@ -85,7 +86,7 @@ my ($copy) = $with_copy->{code} =~ /^(COPY .*;)/m;
 like(($node->psql('shop', "$copy\ndedup_id,partition,deliver_at,payload\na,b,,1\n\\.\n"))[2],
 	qr/column name mismatch/, 'its COPY refuses columns in another order');
 
-my ($raw) = slurp_file("$ENV{TEST_INPUTS}/doc/howto/load-and-export.md") =~ /raw JSON needs `(.*?)`/;
+my ($raw) = slurp_file("$ENV{TEST_INPUTS}/doc/operations/backup.md") =~ /raw JSON needs `(.*?)`/;
 is($node->safe_psql('shop', "copy new_reminders (payload) from stdin $raw;\n$lines[0]\n\\.\nselect payload from qlog.queue_pop('reminders');"),
 	$lines[0], 'and its options for raw JSON keep backslashes');
 $node->stop;

@@ -1,4 +1,4 @@
-# The promises of doc/operations/failover.md and backup.md: the errors of a restore with the wrong settings, none of which
+# The promises of doc/operations/replication.md and backup.md: the errors of a restore with the wrong settings, none of which
 # loses a message; the id of the resource manager; and that neither a base backup nor pg_rewind copies the reserve.
 
 use strict;
@@ -10,7 +10,7 @@ use QlogLine;
 use QlogNode;
 use Test::More;
 
-my $page = slurp_file("$ENV{TEST_INPUTS}/doc/operations/failover.md");
+my $page = slurp_file("$ENV{TEST_INPUTS}/doc/operations/backup.md");
 my $old = QlogLine::primary('old', 'qlog.disk_reserve = 64MB');
 
 # The apparent size of the files in a directory, in whole multiples of the reserve.

@@ -13,7 +13,8 @@ QlogNode::without_upkeep();
 my $page = 'doc/operations/backup.md';
 my $node = QlogNode->started('main', extension => 0, init => { has_archiving => 1, allows_streaming => 1 },
 	conf => [ 'fsync = off', "search_path = 'public, qlog'", 'client_min_messages = error' ]);
-my ($export, $load, $restore) = map { $_->{code} =~ s{'orders\.csv'}{"'" . $node->basedir . "/orders.csv'"}er } page_blocks($page, 'sql');
+my ($export, $load, $restore) = map { split /\n\n/, example_block($_)->{code} =~ s{'orders\.csv'}{"'" . $node->basedir . "/orders.csv'"}er }
+  qw(export_purged_messages.sql restore_purged_messages.sql);
 
 sub push_all
 {

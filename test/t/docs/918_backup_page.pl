@@ -10,8 +10,7 @@ use QlogPage;
 use Test::More;
 
 my $node = QlogNode->started('main', init => { allows_streaming => 1 }, conf => ['fsync = off']);
-my ($dump, $staging, $finish, $command) = page_blocks('doc/operations/backup.md', 'sh');
-my ($repeat) = page_blocks('doc/reference/dumps.md', 'sh');
+my ($dump, $finish, $staging, $repeat, $command) = page_blocks('doc/operations/backup.md', 'sh');
 
 sub secrets_of { my ($database) = @_; return join ' ', sort(run_tool($node, 'pg_dump', $database)->{output} =~ /secret ([\w-]+)/g) }
 
