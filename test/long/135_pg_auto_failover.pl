@@ -1,4 +1,4 @@
-# pg_auto_failover with a monitor, a primary and two secondaries, set up as in doc/operations/failover.md.
+# pg_auto_failover with a monitor, a primary and two secondaries, set up as in doc/operations/replication.md.
 #
 # Needs: pg-auto-failover-cli postgresql-VERSION-auto-failover
 

@@ -1,4 +1,4 @@
-# Patroni with etcd and three servers, set up as in doc/operations/failover.md.
+# Patroni with etcd and three servers, set up as in doc/operations/replication.md.
 #
 # Needs: patroni python3-etcd etcd-server
 

@@ -1,4 +1,4 @@
-# repmgr's commands with three servers, set up as in doc/operations/failover.md. The daemon repmgrd is not run, and the switchover
+# repmgr's commands with three servers, set up as in doc/operations/replication.md. The daemon repmgrd is not run, and the switchover
 # is made of single commands, because "repmgr standby switchover" needs ssh.
 #
 # Needs: postgresql-VERSION-repmgr

@@ -106,7 +106,7 @@ sub start_worker
 sub start_producer
 {
 	my ($mode) = @_;
-	my ($options) = slurp_file("$inputs/doc/operations/failover.md") =~ /^host=a,b (.*)$/m or die 'the page lacks the connection string';
+	my ($options) = slurp_file("$inputs/doc/operations/replication.md") =~ /^host=a,b (.*)$/m or die 'the page lacks the connection string';
 
 	$last_id += 100_000;
 	return start_client('producers', 'python3', "$home/producer.py", $mode, $seed, $last_id, "$home/$mode", join(',', @queues),
