@@ -85,10 +85,10 @@ is(queues_of($cloned, "postgresql:///my%20shop?host=$host&port=$port"), 'orders=
 	command_fails_like([$packed], qr/at least 16/, 'a short token is refused');
 }
 
-# The page's unit, with the path of this installation and a free port.
+# The manual's unit, with the path of this installation and a free port.
 {
 	my $http_port = PostgreSQL::Test::Cluster::get_free_port();
-	my ($unit) = map { $_->{code} =~ s{/usr/local/bin/qlog-console}{$packed}r =~ s/5480/$http_port/r } page_blocks('doc/operations/console.md', 'ini');
+	my $unit = example_block('qlog-console.service')->{code} =~ s{/usr/local/bin/qlog-console}{$packed}r =~ s/5480/$http_port/r;
 	my $printed = '';
 
 	append_to_file("$dir/qlog-console.service", $unit);
