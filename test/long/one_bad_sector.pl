@@ -1,4 +1,4 @@
-# One sector of one of qlog's files is zeroed: after a kill, in a base backup, or on a standby. An operator follows doc/operations/damage.md.
+# One sector of one of qlog's files is zeroed: after a kill, in a base backup, or on a standby. An operator follows doc/operations/troubleshooting.md.
 # The queues must then hold what a table holds that got the same work, but for the work of that sector, and for all of it if the WAL has it.
 #
 # The first server has default settings. The second has small files and a local queue, so that there are files of every kind.
