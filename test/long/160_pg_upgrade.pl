@@ -1,4 +1,4 @@
-# The steps of doc/operations/upgrade-postgresql.md keep messages in every state, pgmq's queues, outcomes and flows,
+# The steps of doc/operations/upgrade.md keep messages in every state, pgmq's queues, outcomes and flows,
 # in each mode of pg_upgrade, and also if the directory is copied by hand. The commands are taken from that page.
 #
 # QLOG_UPGRADE_PG_CONFIG names the pg_config of a newer PostgreSQL in which qlog and pgmq are installed; `test/versions upgrade` provides one.
@@ -15,8 +15,8 @@ use QlogNode;
 use Test::More;
 
 my @newer = map { (install_path => dirname((run_command([ $_, '--bindir' ]))[0])) } $ENV{QLOG_UPGRADE_PG_CONFIG} // ();
-my ($steps) = slurp_file("$ENV{TEST_INPUTS}/doc/operations/upgrade-postgresql.md") =~ /^# Upgrade PostgreSQL$(.*?)^#/ms;
-my ($by_hand) = slurp_file("$ENV{TEST_INPUTS}/doc/operations/upgrade-postgresql.md") =~ /^### Copy the directory yourself$(.*?)^#/ms;
+my ($steps) = slurp_file("$ENV{TEST_INPUTS}/doc/operations/upgrade.md") =~ /^## Upgrade PostgreSQL$(.*?)^#/ms;
+my ($by_hand) = slurp_file("$ENV{TEST_INPUTS}/doc/operations/upgrade.md") =~ /^### Copy the directory yourself$(.*?)^#/ms;
 my ($check, $adopt) = map { "SET search_path = public, qlog; $_" } "$steps $by_hand" =~ /`(SELECT .*?)`/g;
 my ($copy) = $by_hand =~ /`(cp .*?)`/;
 my ($commands) = $steps =~ /```\n(.*?)```/s;

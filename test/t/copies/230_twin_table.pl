@@ -416,7 +416,7 @@ sub hand_over
 	return $to;
 }
 
-# "Copy the directory yourself" in doc/operations/upgrade-postgresql.md.
+# "Copy the directory yourself" in doc/operations/upgrade.md.
 sub adopts
 {
 	my ($new) = @_;

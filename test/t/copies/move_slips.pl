@@ -41,7 +41,7 @@ my $move = QlogBlueGreen->between($blue, $green);
 
 subtest 'before anything is changed' => sub {
 	my $help = QlogBlueGreen->between($blue, $green)->succeeds(['--help'], qr/^Usage:/m, 'there is a help');
-	my @documented = map { $_->{code} =~ /(--[a-z-]+|(?<=qlog_move )\w+)/g } page_blocks('doc/operations/blue-green.md', 'sh');
+	my @documented = map { $_->{code} =~ /(--[a-z-]+|(?<=qlog_move )\w+)/g } page_blocks('doc/operations/upgrade.md#move-by-logical-replication', 'sh');
 
 	is_deeply([ grep { $help !~ /^ +$_[= ]/m } @documented ], [], "it has the page's commands and options");
 	QlogBlueGreen->between($green, $blue)->fails(['prepare'], qr/Green must be a new cluster, but it has the database "\Q$shop\E"/, 'swapped servers are refused');
