@@ -38,7 +38,7 @@ sources() {
 
 # Copies a page of doc/ to the top, with its relative links adjusted.
 lift_page() {
-  perl -pe 's/\]\((?!https?:|#)/](doc\//g' "doc/$1"
+  FOLDER=$(dirname "doc/$1") perl -pe 's{\]\((?!https?:|#)}{]($ENV{FOLDER}/}g; s{\]\(doc/\w+/\.\./}{](doc/}g' "doc/$1"
 }
 
 # The same source always gives the same bytes.
@@ -49,7 +49,7 @@ make_dist() {
   sources | tar -c -T - | tar -x -C "$tree"
   fill VERSION="$version" SQL_VERSION="$sql_version" STATUS="$status" <src/packaging/META.json.in >"$tree/META.json"
   lift_page changelog.md >"$tree/CHANGELOG.md"
-  lift_page security.md >"$tree/SECURITY.md"
+  lift_page operations/security.md >"$tree/SECURITY.md"
   tar -c -C build/dist --sort=name --mtime="@$epoch" --owner=0 --group=0 --numeric-owner --mode=u+rw,go=rX "$name" | gzip -n >"$archive"
   rm -rf "$tree"
 }

@@ -1,5 +1,5 @@
 # A queue on the coordinator of a real Citus is as atomic with distributed rows as a local table, and its guards count those rows.
-# What doc/operations/citus-workers.md lists as failing does fail, and the ways round it work.
+# What doc/examples/citus_worker_queues.sql lists as failing does fail, and the ways round it work.
 # Needs: python3-psycopg
 # Needs from npm: pg@8
 
@@ -115,12 +115,8 @@ subtest 'a push in a SELECT, if the workers have the queue' => sub {
 	is($pushed->(), '1 0', '... and works');
 	is($coordinator->script('begin;' . insert(++$id, $bob) . "$push and tenant = $bob; commit") . $pushed->(), '1 1', 'after a write it is silent');
 
-	my $folder = PostgreSQL::Test::Utils::tempdir;
-	my ($recipe) = page_blocks('doc/operations/erase.md', 'sql');
-	my (undef, $on_all_nodes) = page_blocks('doc/operations/erase.md', 'sh');
 	local @ENV{qw(PGHOST PGPORT PGDATABASE)} = ($coordinator->host, $coordinator->port, 'shop');
-	append_to_file("$folder/erase.sql", $recipe->{code});
-	ok(run_log([ 'bash', '-c', "cd $folder; $on_all_nodes->{code}" ]), 'the recipe for erasing runs');
+	ok(run_log([ 'bash', "$ENV{TEST_INPUTS}/doc/examples/erase_on_citus.sh" ]), 'the recipe for erasing runs');
 	is($pushed->(), '0 0', '... on all nodes');
 };
 

@@ -215,7 +215,7 @@ is(sql(q{select string_agg(relation::text, ' ') from dba.relations where relkind
 is(calls(), 0, 'none of that code has run');
 
 # The manual's query finds all of it.
-my ($query) = map { $_->{code} =~ /^(SELECT pg_describe_object.*);/s } page_blocks('doc/reference/checks.md', 'sql');
+my ($query) = example_block('find_planted_objects.sql')->{code} =~ /^(SELECT pg_describe_object.*);/ms;
 is(sql("select count(*) filter (where object ~ '^trigger planted_'), count(*) filter (where object ~ '^constraint key_') from ($query) q"),
 	sql(q{select (select count(*) from pg_trigger where tgname ~ '^planted_'), (select count(*) from dba.keys)}),
 	'the query of the manual lists the triggers and keys');

@@ -45,7 +45,7 @@ foreach my $kind (sort keys %overloads)
 like(error("set role app; begin; create function public.unnest(uuid[]) returns int return 1; alter function public.unnest set schema _qlog_jobs"),
 	qr/can overload/, 'nor can a function move there');
 
-my ($query) = map { $_->{code} =~ /^(SELECT pg_describe_object.*);/s } page_blocks('doc/reference/checks.md', 'sql');
+my ($query) = example_block('find_planted_objects.sql')->{code} =~ /^(SELECT pg_describe_object.*);/ms;
 is($node->sql("begin; $overloads{function}; $query; rollback"), 'function _qlog_jobs.unnest(uuid[])', 'the query of the manual lists it');
 
 $node->sql(q{set role app; create function _qlog_jobs.my_report() returns int return 1; reset role;

@@ -1,4 +1,4 @@
-# The recipe of doc/operations/erase.md removes one partition's payloads from the log files of a primary and its standby,
+# The recipe of doc/operations/security.md removes one partition's payloads from the log files of a primary and its standby,
 # whatever state the messages are in and whatever was written with them. All other messages stay as a twin table has them.
 
 use strict;
@@ -14,8 +14,9 @@ use Test::More;
 QlogNode::plain_layout();
 
 my $ERASED = 'customer-17';
-my ($erase, $hurry, $reset) = map { $_->{code} } page_blocks('doc/operations/erase.md', 'sql');
-my ($search) = map { $_->{code} } page_blocks('doc/operations/erase.md', 'sh');
+my $erase = example_block('erase_customer.sql')->{code};
+my ($hurry, $reset) = map { $_->{code} } page_blocks('doc/operations/security.md#erase-one-customer', 'sql');
+my ($search) = map { $_->{code} } page_blocks('doc/operations/security.md#erase-one-customer', 'sh');
 my (undef, @steps) = split /\n\n/, $erase;
 
 # Each queue has two groups, and brings its messages into one state. "lonely" has no group.
