@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# Each finding of qlog_health has an alert, or the reference of the metrics says why it needs none.
+# Each finding of qlog_health has an alert, or the reference says that it needs none, because it is only for information.
 
 use strict;
 use warnings;
@@ -9,7 +9,7 @@ use lib $FindBin::Bin;
 use Lint;
 use List::Util qw(any pairs uniq);
 
-my $PAGE = 'doc/reference/metrics.md';
+my $PAGE = 'doc/reference/server.md';
 
 # The codes that the source passes on. A code is the only text in such a call that has neither spaces nor capitals.
 sub codes_in_source
@@ -23,22 +23,22 @@ sub codes_in_source
 	  map { "limit_$_" } text_of('src/pg/message/limit_walk.h') =~ /^\tRESOURCE\(\w+, "(\w+)"/mg;
 }
 
-# The codes that the reference of the view explains. They reveal a finding that the source adds in some new way.
-sub codes_in_reference
+# Returns each name in the first column of a table of the reference, with the prefix, and the cell of its alerts.
+sub cells_in
 {
-	my ($table) = text_of('doc/reference/server.md') =~ /^\| code \| means \|\n(.*?)\n\n/ms;
+	my ($head, $prefix) = @_;
+	my ($table) = text_of($PAGE) =~ /^\Q$head\E\n\S+\n(.*?\n)\n/ms;
 
-	return grep { $_ ne 'limit_' } map { /`(\w+)`/g } $table =~ /^\|([^|]*)\|/mg;
+	return map { my ($names, $cell) = @$_; map { ("$prefix$_" => $cell) } $names =~ /`(\w+)`/g }
+	  pairs $table =~ /^\| (.*?) \| .* \| (.*?) \|$/mg;
 }
 
 my %expression_of = text_of('src/monitoring/alerts.yml') =~ /- alert: (\w+)\n +expr: (.*?)\n {8}\w+:/sg;
-my ($table) = text_of($PAGE) =~ /^\| finding \| alert \|\n\S+\n(.*?\n)\n/ms;
-my %cell_of = map { my ($codes, $cell) = @$_; map { $_ => $cell } $codes =~ /`(\w+)`/g }
-  pairs $table =~ /^\| (.*?) \| (.*?) \|$/mg;
-my %is_code = map { $_ => 1 } codes_in_source(), codes_in_reference();
+my %cell_of = (cells_in('| code | means | alert |', ''), cells_in('| resource | at its limit | alert |', 'limit_'));
+my %is_code = map { $_ => 1 } codes_in_source();
 
 sub alerts_of { return ($cell_of{ $_[0] } // '') =~ /`(Qlog\w+)`/g }
-sub has_reason { return ($cell_of{ $_[0] } // '') =~ /^None, because \w+/ }
+sub has_reason { return ($cell_of{ $_[0] } // '') eq 'none for `info`' }
 
 # The findings that an alert takes from qlog_health_findings. The older alerts have series of their own.
 sub selected_by { return map { split /\|/ } ($expression_of{ $_[0] } // '') =~ /\bfinding=~?"([^"]*)"/g }
@@ -60,7 +60,7 @@ foreach my $alert (sort keys %expression_of)
 	push @repeated, map { "$_: $alert" } grep { join(' ', alerts_of($_)) ne $alert } uniq selected_by($alert);
 }
 
-rule("$PAGE gives each finding an alert, or a reason that begins with \"None, because\"",
+rule("$PAGE gives each finding an alert, or says \"none for `info`\"",
 	grep { !alerts_of($_) && !has_reason($_) } sort keys %is_code);
 rule('it lists only findings that exist', grep { !$is_code{$_} } sort keys %cell_of);
 rule('each of its alerts is in alerts.yml', @unknown);

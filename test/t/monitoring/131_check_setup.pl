@@ -46,8 +46,9 @@ sub restart_with { override(@_); return $node->restart }
 $node->sql("select queue_create('q'); create role plain; create role watcher in role pg_monitor");
 is($node->sql("set role watcher; $others"), '', 'a sound server passes every check');
 is($node->sqlstate("set role plain; $others"), '42501', 'the function is for pg_monitor');
+my ($table) = slurp_file("$ENV{TEST_INPUTS}/doc/reference/server.md") =~ /^\| check \| looks at \|\n(.*?)\n\n/ms;
 is($node->sql("select string_agg(name, ' ') from qlog_check_setup()"),
-	join(' ', grep { $_ ne 'citus' } slurp_file("$ENV{TEST_INPUTS}/doc/reference/checks.md") =~ /^\| `(\w+)` \|/mg), 'the page lists every check');
+	join(' ', grep { $_ ne 'citus' } map { /`(\w+)`/g } $table =~ /^\|([^|]*)\|/mg), 'the page lists every check');
 
 override("shared_preload_libraries = 'qlog_other'");
 finds('preload', 'error', 'files do not preload');

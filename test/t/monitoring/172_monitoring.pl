@@ -28,10 +28,11 @@ $node->poll_sql('select sum(pushed) = 6 from qlog_stat_history');
 
 # The metrics of replication need a standby; long/173_prometheus.pl has one.
 my @explained = slurp_file("$inputs/test/docs/metrics.txt") =~ /^(\w+)\t/mg;
-my @on_page = map { /`(\w+)`/g } slurp_file("$inputs/doc/reference/metrics.md") =~ /^- ([^:]*):/mg;
+my ($section) = slurp_file("$inputs/doc/reference/server.md") =~ /^## Metrics\n(.*)/ms;
+my @on_page = map { /`(\w+)`/g } $section =~ /^- ([^:]*):/mg;
 my @listed = grep { !/^qlog_(?:follower|replication)_/ } @on_page;
 my @served = split /\n/, $node->sql(q{set role watcher; select distinct regexp_replace(metric, '_(bucket|sum|count)$', '') from qlog_metrics});
-is_deeply([ sort @listed ], [ sort @served ], 'doc/reference/metrics.md lists the metrics of the view');
+is_deeply([ sort @listed ], [ sort @served ], 'doc/reference/server.md lists the metrics of the view');
 is_deeply([ sort @explained ], [ sort @on_page ], 'each of them has a help text');
 unlike($node->sql("explain select * from qlog_metrics where subsystem = 'log'"), qr/qlog_stat_queues/, 'one subsystem is read alone');
 

@@ -227,8 +227,8 @@ sub names_in
 	return map { /`(\w+)`/g } $table =~ /^\| ([^|]*) \|/mg;
 }
 
-my @codes = grep { $_ ne 'limit_' } names_in('| code | means |');
-my @limits = map { "limit_$_" } names_in('| resource | at its limit |');
+my @codes = names_in('| code | means | alert |');
+my @limits = map { "limit_$_" } names_in('| resource | at its limit | alert |');
 
 # A test asks for one hint, or for several in a loop.
 my %is_staged = map { $_ => 1 } map { split ' ' } $staged =~ /hint_of\('(\w+)'/g,
