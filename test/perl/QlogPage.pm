@@ -11,7 +11,7 @@ use IPC::Run ();
 use PostgreSQL::Test::Utils;
 use Test::More;
 
-our @EXPORT = qw(block_sql_ok page_blocks page_database page_installation page_sql_ok);
+our @EXPORT = qw(block_sql_ok comment_blocks example_block page_blocks page_database page_installation page_sql_ok);
 
 # Returns the text of a page in which each line outside the section with that anchor is empty, so that line numbers stay.
 sub only_section
@@ -52,6 +52,26 @@ sub page_blocks
 	}
 	die "$address has no $language code" unless @blocks;
 	return @blocks;
+}
+
+# Returns a file of doc/examples as a block.
+sub example_block
+{
+	my ($name) = @_;
+	my $code = slurp_file("$ENV{TEST_INPUTS}/doc/examples/$name");
+
+	return { code => $code, place => "doc/examples/$name", output => join('', $code =~ m{(?:--|//|\#) => ?(.*\n)}g) };
+}
+
+# Returns the commands that a file's comments show, indented by four spaces, as such blocks. In Python, that is the opening docstring.
+sub comment_blocks
+{
+	my ($path) = @_;
+	my $text = slurp_file("$ENV{TEST_INPUTS}/$path");
+	my $prose = $text =~ /\A"""(.*?)"""/s ? $1 : join '', $text =~ m{^(?://|\#|--) ?(.*\n)}mg;
+	my @codes = map { s/^    //mgr } $prose =~ /^\n((?:    .*\n)+)/mg or die "the comments of $path show no commands";
+
+	return map { { code => $_, place => $path, output => join('', m{(?:--|\#) => ?(.*\n)}g) } } @codes;
 }
 
 # Removes trailing space and message ids from psql's tables.

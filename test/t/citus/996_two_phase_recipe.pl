@@ -1,4 +1,4 @@
-# The outbox and the inbox of doc/howto/patterns.md keep each message and each job exactly once, also if the server crashes while
+# The outbox and the inbox of doc/examples keep each message and each job exactly once, also if the server crashes while
 # their transactions are prepared. This needs no Citus.
 
 use strict;
@@ -11,7 +11,7 @@ use QlogWire;
 use Test::More;
 
 my $node = QlogNode->started('main', conf => ['fsync = off']);
-my ($outbox, $inbox) = grep { /PREPARE TRANSACTION/ } map { $_->{code} } page_blocks('doc/howto/patterns.md', 'sql');
+my ($outbox, $inbox) = map { example_block($_)->{code} } qw(outbox.sql inbox.sql);
 my ($send) = $outbox =~ /^(INSERT INTO outbox .*)$/m;
 my ($receive) = $inbox =~ /^(INSERT INTO inbox .*?;)/m;
 
@@ -38,7 +38,7 @@ sub pop_job
 
 $node->sql($outbox);
 await_relay();
-is($node->sql($inbox), "new\n1", 'the statements of the page send and receive a message');
+is($node->sql($inbox), "new\n1", 'the statements of the examples send and receive a message');
 
 is($node->sqlstate(q{begin; select queue_push('transfers', '0'); prepare transaction 'direct'}), '0A000', 'a push cannot be prepared');
 prepare('kept', sending(1));

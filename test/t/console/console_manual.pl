@@ -10,7 +10,9 @@ use Test::More;
 my $node = QlogNode->started('main');
 
 page_database($node, 'shop');
-page_sql_ok($node, 'shop', $_, 'app') foreach 'doc/howto/find-a-job.md', 'doc/operations/console.md';
+page_sql_ok($node, 'shop', 'doc/howto/inspect.md#find-a-finished-job', 'app');
+block_sql_ok($node, 'shop', example_block('finished_jobs.sql'), 'app');
+page_sql_ok($node, 'shop', $_, 'app') foreach 'doc/operations/console.md';
 $node->stop;
 
 done_testing();

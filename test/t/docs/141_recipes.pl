@@ -12,7 +12,7 @@ my $node = QlogNode->started('main', extension => 0, conf => [ 'fsync = off', 'w
 # A reader may paste all these pages into one database.
 page_database($node, 'shop');
 page_sql_ok($node, 'shop', $_, 'app')
-  foreach 'README.md', 'doc/sql.md', map { "doc/howto/$_.md" } qw(handlers scheduling sql-worker failures patterns table switch);
+  foreach 'README.md', 'doc/sql.md', map { "doc/howto/$_.md" } qw(handlers scheduling other-languages failures inspect switch);
 ok($node->poll_query_until('shop', 'select count(*) = 2 from invoices'), 'the handler has worked by itself, also for the trigger');
 ok($node->poll_query_until('shop', 'select welcomed from users'), "... and so has the README's");
 

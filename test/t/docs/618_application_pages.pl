@@ -26,7 +26,7 @@ foreach my $language (sort keys %programs)
 	local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE PYTHONPATH)} = ($node->host, $node->port, 'app', $language, "$inputs/doc/clients/python");
 
 	$node->safe_psql($language, slurp_file("$inputs/doc/clients/schema.sql"));
-	foreach my $block (map { page_blocks("doc/howto/$_.md", $language) } qw(workers scheduling))
+	foreach my $block (map { page_blocks("doc/howto/$_.md", $language) } qw(workers failures scheduling order-and-limits))
 	{
 		IPC::Run::run([ 'timeout', $PostgreSQL::Test::Utils::timeout_default, @{ $programs{$language} } ],
 			'<', \$block->{code}, '>', \my $output, '2>', \my $errors, init => sub { chdir $dir });

@@ -25,7 +25,7 @@ foreach my $language (sort keys %programs)
 	$node->safe_psql($language, 'create extension if not exists qlog_jobs schema qlog');
 	local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE PYTHONPATH)} = ($node->host, $node->port, 'app', $language, "$inputs/doc/clients/python");
 
-	foreach my $block (page_blocks('doc/howto/patterns.md', $language))
+	foreach my $block (example_block($language eq 'js' ? 'child_jobs.mjs' : 'child_jobs.py'))
 	{
 		IPC::Run::run([ 'timeout', $PostgreSQL::Test::Utils::timeout_default, @{ $programs{$language} } ],
 			'<', \$block->{code}, '>', \my $output, '2>', \my $errors, init => sub { chdir $dir });

@@ -1,7 +1,7 @@
 # The SQL of doc/howto/order-and-limits.md does what it says. Its recipe for a slow rate holds with concurrent workers, of which one dies.
 # Needs: python3-psycopg
 #
-# Each worker is a session that runs the page's own pop. In each round, all idle workers pop at the same time.
+# Each worker is a session that runs the recipe's own pop. In each round, all idle workers pop at the same time.
 # Leases last an hour unless the test ends them, so nothing depends on the speed of the machine.
 
 use strict;
@@ -15,7 +15,9 @@ use QlogWire;
 use Test::More;
 
 my $page = 'doc/howto/order-and-limits.md';
-my ($batch_by_time, $debounce, $make_calls, $pop_call) = grep { /window_end|pop_in_turn/ } map { $_->{code} } page_blocks($page, 'sql');
+my @recipes = map { example_block($_) } qw(time_windows.sql slow_rate.sql);
+my ($batch_by_time, $debounce) = $recipes[0]{code} =~ /(.*)^(SELECT queue_push\('previews'.*)/ms;
+my ($make_calls, $pop_call) = $recipes[1]{code} =~ /(.*)^(SELECT .*? FROM pop_in_turn.*)/ms;
 my $node = QlogNode->started('main', extension => 0, conf => ['fsync = off']);
 my $runner;
 
@@ -23,6 +25,7 @@ END { local $? = $?; $runner->kill_kill(grace => 1) if $runner; }
 
 page_database($node, $_) foreach qw(pasted shop);
 page_sql_ok($node, 'pasted', $page, 'app');
+block_sql_ok($node, 'pasted', $_, 'app') foreach @recipes;
 
 sub session { return QlogWire->to($node, dbname => 'shop', user => 'app') }
 
@@ -73,7 +76,7 @@ sub kill_worker
 	return delete($worker->{job})->[0];
 }
 
-# Repeats a push of the page, with a window of a second in place of five minutes, until it has met three windows.
+# Repeats a push of the recipe, with a window of a second in place of five minutes, until it has met three windows.
 # Returns the number of pushes in each window, by its end.
 sub push_steadily
 {
@@ -91,6 +94,35 @@ sub push_steadily
 		'three windows');
 	return %pushes;
 }
+
+subtest "the limits of the page's queues" => sub {
+	my $pasted = QlogWire->to($node, dbname => 'pasted', user => 'app');
+	my $push = sub { $pasted->value("select count(queue_push('$_[0]', to_json(n), partition => $_[1])) from generate_series(1, $_[2]) n") };
+	my $pop = sub { $pasted->value("select coalesce(string_agg(partition, ' ' order by partition), '') from queue_pop($_[0])") };
+
+	$push->('exports', q{'ann'}, 5);
+	is($pop->(q{'exports', 10}), 'ann ann', 'partition_concurrency limits one tenant');
+	$push->('exports', q{'tenant ' || n % 10}, 30);
+	is($pasted->value(q{select count(*) from queue_pop('exports', 10)}), 3, 'concurrency_limit limits all together');
+	is($pop->(q{'exports', 10}), '', 'and then nothing is delivered');
+
+	$push->('syncs', q{case when n <= 3 then 'ann' else 'bob' end}, 4);
+	is($pop->(q{'syncs', 10, auto_ack => true}), 'ann bob', 'each tenant has a rate of its own');
+	is($pasted->value(q{select partition || ' ' || reason || ' ' || messages from qlog_blocked_partitions where queue = 'syncs'}),
+		'ann rate 2', 'and the view says who waits for it');
+
+	$push->('renders', q{'ann'}, 20);
+	is($pop->(q{'renders', 5}), 'ann ann ann ann ann', 'a tenant who is alone gets the workers');
+	$push->('renders', q{'bob'}, 20);
+	is($pop->(q{'renders'}), 'bob', 'a tenant with fewer leases is preferred') foreach 1, 2;
+
+	$pasted->value(q{select queue_create(name, '{"concurrency_limit": 2}') from unnest(array['reports', 'prints']) name});
+	$push->('reports', q{'bulk'}, 1000);
+	$push->('prints', q{'tenant ' || n}, 200);
+	$push->($_, q{'urgent'}, 1) foreach qw(reports prints);
+	is($pop->(q{'reports', 2}), 'bulk urgent', 'an urgent partition passes the backlog');
+	is($pop->(q{'prints', partition => 'urgent'}), 'urgent', 'and all other partitions, if the pop names it');
+};
 
 subtest 'windows of time' => sub {
 	$db->value($batch_by_time =~ s/^SELECT.*//msr);
@@ -147,7 +179,7 @@ subtest 'the rate in a runner' => sub {
 
 	$db->value(q{delete from qlog_messages where queue = 'calls'});
 	my $start = $db->value(q{select now(), count(queue_push('calls', to_json(n), 'eve')) from generate_series(1, 2) n});
-	$runner = IPC::Run::start([ 'python3', '-c', (page_blocks($page, 'python'))[-1]{code} ], '<', \undef, '>', \my $printed);
+	$runner = IPC::Run::start([ 'python3', '-c', example_block('slow_rate.py')->{code} ], '<', \undef, '>', \my $printed);
 	$node->wait_until(sub { $runner->pump_nb; $printed =~ /eve 2\n/ }, 'both calls');
 	is($printed, "eve 1\neve 2\n", 'both jobs run once');
 	is($db->value("select next_at >= timestamptz '$start' + '4 s' from turn where tenant = 'eve'"), 't', 'in two turns');

@@ -22,7 +22,13 @@ mkdir "$dir/node_modules";
 symlink "$inputs/doc/clients/node", "$dir/node_modules/qlog-pg" or die $!;
 
 page_database($node, 'shop');
-page_sql_ok($node, 'shop', $page, 'app');
+my @blocks = page_blocks($page, 'sql');
+my $rename = pop @blocks;
+
+# The group "billing" has one message left, which its workers finish before it is replaced.
+block_sql_ok($node, 'shop', $_, 'app') foreach @blocks;
+is($node->safe_psql('shop', q{select payload from queue_pop('orders', consumer_group => 'billing', auto_ack => true)}), '{"order": 2}', 'a resumed group gets what it has missed');
+block_sql_ok($node, 'shop', $_, 'app') foreach example_block('replace_group.sql'), $rename, example_block('replies.sql');
 
 my $db = QlogWire->to($node, dbname => 'shop', user => 'app');
 
