@@ -139,7 +139,7 @@ foreach my $answer ('queue_ack(%s)', 'queue_ack(%s, %s)', 'queue_nack(%s)', 'que
 	is($direct->value("select queue_ack(lease_id) from queue_pop('q')"), '1', 'a client lost in its transaction: the message is back');
 }
 
-# The role's qlog.require_ack holds on every server connection, and reaches no other role (doc/reference/transactions.md).
+# The role's qlog.require_ack holds on every server connection, and reaches no other role (doc/reference/guarantees.md).
 {
 	$direct->query('create table guarded(i int); create role handler login superuser; alter role handler set qlog.require_ack = on');
 	my $c = QlogWire->new(host => $dir, port => $port, dbname => 'postgres', user => 'handler');
