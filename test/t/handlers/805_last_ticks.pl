@@ -35,7 +35,7 @@ is($node->sql($findings), "$dead The queue has 1 more schedule like this.", 'a q
 $node->sql(q{select schedule_set('nightly', 'purge', '1000 days', '2', partition => 'purge'), schedule_run('nightly', 'purge')});
 $node->poll_sql(q{select state from qlog_last_ticks where name = 'purge'}, 'done');
 is($node->sql($findings), $dead, 'a later tick that succeeds ends it');
-my ($history) = grep { /job_outcomes/ } map { $_->{code} } page_blocks('doc/reference/handlers.md', 'sql');
+my $history = example_block('schedule_history.sql')->{code};
 is($node->sql($history) =~ s/^[^|]*\|//mgr, "done|2\ndead|division by zero\ndone|5", "the manual's query lists the runs of one schedule");
 is($node->sql("begin; select from schedule_set('nightly', 'broken', paused => true); $findings; rollback") =~ s/\s//gr, '', 'a paused schedule is no finding');
 
