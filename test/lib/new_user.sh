@@ -31,6 +31,14 @@ block() {
     END { exit !found }' "$top/$1"
 }
 
+# commands EXAMPLE [NUMBER]: prints the first run of commands in the comments of a file of doc/examples, or a later one.
+commands() {
+  awk -v wanted="${2:-1}" '
+    { was_command = is_command; is_command = sub(/^[^ ]+ +\$ /, "") }
+    is_command && (seen += !was_command) == wanted { print; found = 1 }
+    END { exit !found }' "$top/doc/examples/$1"
+}
+
 # start NAME COMMANDS: the last line is a program that runs until Ctrl-C. It goes to the background, and prints to NAME.out.
 start() {
   bash -exc "$(sed '$d' <<<"$2")"
@@ -69,25 +77,23 @@ step_install() {
 }
 
 step_first() {
-  block README.md 'qlog for PostgreSQL' sql | psql -v ON_ERROR_STOP=1
+  block README.md 'A first job' sql | psql -v ON_ERROR_STOP=1
   timeout 60 sh -c 'until psql -XAtc "SELECT welcomed FROM users" | grep -qx t; do sleep 0.5; done'
 }
 
-# mail_worker NAME NUMBER: pushes the three messages, and runs the commands of the worker with that number.
+# mail_worker NAME NUMBER FILE: pushes the three messages, and runs the commands of that worker, which is the first or the second.
 mail_worker() {
-  bash -exc "$(block doc/tour.md 'Run a worker' bash)"
-  start "$1" "$(block doc/tour.md 'Run a worker' sh "$2")"
+  bash -exc "$(commands tour.sql)"
+  start "$1" "$(commands "$3")"
   await "$1" holds "count(*) = $2 FROM qlog.qlog_messages WHERE state = 'dead' AND last_error ~ 'bad address'"
   holds "count(*) = $2 FROM qlog.qlog_messages WHERE state = 'delayed' AND payload->>'to' ~ 'bob'"
 }
 
 step_workers() {
-  block doc/tour.md 'Run a worker' python >worker.py
-  block doc/tour.md 'Run a worker' js >worker.mjs
-  mail_worker python 1
+  mail_worker python 1 tour.py
   stop python
-  mail_worker node 2
-  start console "$(block doc/tour.md 'Open the console' sh)"
+  mail_worker node 2 tour.mjs
+  start console "$(commands tour.sql 2)"
   open_console console
   stop console
   stop node
@@ -104,23 +110,23 @@ step_sql() {
 step_result() {
   local page=doc/howto/results.md
   block $page 'Results, status and flows' sql | sudo -i -u postgres psql -v ON_ERROR_STOP=1 -p "$PGPORT" shop
-  block $page 'In Python and Node.js' python | PYTHONPATH=src/clients/python timeout 60 python3 - | grep -Fx "done {'cents': 100}"
+  block $page "Keep a job's result" python | PYTHONPATH=src/clients/python timeout 60 python3 - | grep -Fx "done {'cents': 100}"
 }
 
-# try_client PAGE LANGUAGE FILE PROGRAM COMMANDS: installs in a new project beside a clone, removes the clone, and runs the page's
-# first producer and worker.
+# try_client PAGE LANGUAGE ENDING PROGRAM COMMANDS: installs in a new project beside a clone, removes the clone, and runs the page's
+# producer and worker. The path has the virtual environment's programs, as after its activation.
 try_client() {
   cd "$(mktemp -d -p "$scratch")"
   git clone -q "$scratch/origin" qlog
   bash -exc "$5"
-  psql -qc "DROP TABLE IF EXISTS payment; SELECT qlog.queue_drop(queue) FROM qlog.qlog_queues WHERE queue IN ('urgent', 'payments')"
-  psql -v ON_ERROR_STOP=1 -f qlog/doc/clients/schema.sql
+  psql -qc "DROP TABLE IF EXISTS orders; SELECT qlog.queue_drop(queue) FROM qlog.qlog_queues WHERE queue = 'confirmations'"
+  block "$1" 'Create the queue' sql | psql -v ON_ERROR_STOP=1
   rm -rf qlog
   block "$1" Push "$2" >"producer.$3"
-  block "$1" 'Run a worker' "$2" >"worker.$3"
+  block "$1" 'Write a worker' "$2" >"jobs.$3"
   "$4" "producer.$3"
-  start worker "$4 worker.$3"
-  await worker holds 'count(*) = 3 AND sum(amount) = 60 FROM payment'
+  PATH=$PWD/venv/bin:$PATH start worker "$(block "$1" 'Run it' sh)"
+  await worker holds 'is_confirmed FROM orders'
   stop worker
 }
 
@@ -139,7 +145,7 @@ step_python() {
   mkdir "$scratch/site"
   ln -s /usr/lib/python3/dist-packages/{psycopg,typing_extensions}* "$scratch/site"
   export PIP_NO_INDEX=1 PIP_FIND_LINKS=/usr/share/python-wheels PYTHONPATH=$scratch/site
-  commands=$(block $page 'Use qlog from Python' sh && block doc/reference/python.md Install sh)
+  commands=$(block $page 'Install the package' sh && block doc/reference/packages.md Install sh)
   mapfile -t ways < <(grep '^pip ' <<<"$commands")
   for way in "${ways[@]}"; do
     try_client $page python py venv/bin/python "$(grep -v '^pip ' <<<"$commands")"$'\n'"$way"
@@ -153,7 +159,7 @@ step_node() {
   local page=doc/node.md commands ways way
   make_origin
   export npm_config_yes=true
-  commands=$(block $page 'Use qlog from Node.js' sh && block doc/reference/node.md Install sh)
+  commands=$(block $page 'Install the package' sh && block doc/reference/packages.md Install sh 2)
   mapfile -t ways < <(grep -E '^p?npm ' <<<"$commands" | sed 's/^pnpm/npx pnpm@12/')
   for way in "${ways[@]}"; do
     try_client $page js mjs node "$(grep -vE '^p?npm ' <<<"$commands")"$'\n'"$way"

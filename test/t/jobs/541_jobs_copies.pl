@@ -18,6 +18,13 @@ sub as_app { my ($database, $sql) = @_; return $node->safe_psql($database, "set 
 
 page_database($node, 'shop');
 page_sql_ok($node, 'shop', 'doc/howto/results.md', 'app');
+$node->sql('create role web');
+block_sql_ok($node, 'shop', example_block('status_without_pop.sql'), 'app');
+as_app('shop', q{
+	select flow_push_batch(flow_open('albums'), 'thumbnails', '{8,9}');
+	select job_ack(lease_id, message_id, payload::text) from queue_pop('thumbnails', 2);
+	call job_upkeep();
+	select queue_pop('albums', auto_ack => true)});
 my $photo = as_app('shop', q{select message_id from job_outcomes where result->>'file' = '7.png'});
 my $as_web = sub { return ($node->psql('shop', "set role web; $_[0]"))[ $_[1] ] };
 is($as_web->("select state, result from public.thumbnail_status('$photo')", 1), 'done|{"file": "7.png"}', 'the web tier reads a status through its function');

@@ -43,8 +43,11 @@ sub example_ok
 	return is(program_ok("$block->{place} runs", $command, "$home/$file"), $block->{output}, 'and prints what it says');
 }
 
-example_ok(page_blocks('doc/howto/results.md', 'python'), 'python3', 'page.py');
-example_ok(page_blocks('doc/howto/results.md', 'js'), 'node', 'page.mjs');
+foreach my $n (0, 1)
+{
+	example_ok((page_blocks('doc/howto/results.md', 'python'))[$n], 'python3', "page_$n.py");
+	example_ok((page_blocks('doc/howto/results.md', 'js'))[$n], 'node', "page_$n.mjs");
+}
 
 # The page on long jobs has a database of its own.
 page_database($node, 'long');
