@@ -1,12 +1,12 @@
-// Runs the statements of the guide for SQL workers with postgres.js, on that page's tables and queues.
-// Usage: node postgres_js.cjs DRIVER PAGE
+// Runs the statements of the guide for SQL workers and of its examples with postgres.js, on their tables and queues.
+// Usage: node postgres_js.cjs DRIVER FILE...
 'use strict';
 
 const assert = require('node:assert/strict');
 const { readFileSync } = require('node:fs');
 
 const driver = require(process.argv[2]);
-const page = readFileSync(process.argv[3], 'utf8');
+const page = process.argv.slice(3).map((file) => readFileSync(file, 'utf8')).join('\n');
 const sql = (driver.default ?? driver)({ max: 1, onnotice() {} });
 
 // Returns the page's first piece of code that begins so, with numbered parameters.

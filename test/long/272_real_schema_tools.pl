@@ -18,7 +18,7 @@ plan skip_all => 'micromamba is not installed' unless $ENV{TEST_CONDA};
 my $install = page_installation();
 my $python = "$ENV{TEST_CONDA}/bin/python";
 my ($alembic_filter, $django_setting) = map { slurp_file("$ENV{TEST_INPUTS}/doc/howto/frameworks.md") =~ /^\| $_ \| [^`]*`(.*?)`/m } 'Alembic', "Django's `inspectdb`";
-my ($rails_filter) = QlogRails::block('ruby', 'ignore_tables') =~ /^(.*)/;
+my ($rails_filter) = QlogRails::block('rails', 'ignore_tables') =~ /^(.*)/;
 my $node = QlogNode->started('main', extension => 0, conf => [ "listen_addresses = '127.0.0.1'", 'fsync = off' ]);
 my $dir = PostgreSQL::Test::Utils::tempdir;
 my $rails = q{require 'active_record'; ActiveRecord::Migration.verbose = false;

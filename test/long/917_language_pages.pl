@@ -1,9 +1,9 @@
-# A newcomer can follow the pages for Java, Go, Ruby and PHP, as an ordinary role after the README's installation.
+# A newcomer can follow the opening comments of the examples for Java, Go, Ruby and PHP, as an ordinary role after the README's installation.
 # Needs: default-jdk-headless libpostgresql-jdbc-java libhikaricp-java libslf4j-java libspring-jdbc-java libspring-transaction-java
 # Needs: golang-go golang-github-lib-pq-dev ruby ruby-activerecord ruby-pg ruby-railties php-cli php-pgsql
 #
-# The commands, programs and SQL all come from the pages. Each page has a database of its own.
-# The test only stands in for sudo, and for the reader's editor.
+# The commands and programs come from doc/clients, doc/examples and the page on other languages. Each language has a database of its own.
+# The test stands in for sudo, and for the reader who writes a handler.
 
 use strict;
 use warnings;
@@ -19,16 +19,61 @@ use Test::More;
 my $node = QlogNode->started('main', extension => 0, conf => [ "listen_addresses = '127.0.0.1'", 'fsync = off' ]);
 my $home = PostgreSQL::Test::Utils::tempdir;
 my %is_needed = map { $_ => 1 } map { split ' ' } slurp_file($0) =~ /^# Needs: (.*)/mg;
+my $languages_page = slurp_file("$ENV{TEST_INPUTS}/doc/howto/other-languages.md");
 my ($worker, $complaints);
 
 END { local $? = $?; $worker->kill_kill(grace => 1) if $worker; }
 
-# The names of each page's files, and the part of its worker that the reader replaces.
+# The names of each language's files, and the part of its worker that the reader replaces.
 my %languages = (
 	java => { push => 'Push.java', worker => 'Worker.java', handle => qr/^    static void handle\(.*?^    \}\n/ms },
 	go => { push => 'push.go', worker => 'worker.go', handle => qr/^func handle\(.*?^\}\n/ms },
 	ruby => { push => 'push.rb', worker => 'worker.rb', handle => qr/^  def handle\(.*?^  end\n/ms },
 	php => { push => 'push.php', worker => 'worker.php', handle => qr/^function handle\(.*?^\}\n/ms });
+
+# The reader's handlers. GIVE_UP stands for the statement that the page shows.
+my %handlers = (java => <<'JAVA', go => <<'GO', ruby => <<'RUBY', php => <<'PHP');
+static void handle(Connection db, Job job) throws Exception {
+    try (var update = db.prepareStatement("UPDATE purchases SET paid = true WHERE id = (?::json->>'id')::bigint")) {
+        update.setString(1, job.payload());
+        if (update.executeUpdate() == 0) GIVE_UP
+    }
+}
+JAVA
+func handle(ctx context.Context, tx *sql.Tx, j job) error {
+	var purchase struct{ ID int64 }
+	if err := json.Unmarshal(j.payload, &purchase); err != nil {
+		return err
+	}
+	err := tx.QueryRowContext(ctx, "UPDATE purchases SET paid = true WHERE id = $1 RETURNING id", purchase.ID).Scan(&purchase.ID)
+	if errors.Is(err, sql.ErrNoRows) {
+		GIVE_UP
+	}
+	return err
+}
+GO
+class Purchase < ActiveRecord::Base; end
+
+class Hopeless < StandardError
+  def sqlstate = 'QL005'
+end
+
+def handle(job)
+  purchase = Purchase.find_by(id: JSON.parse(job.payload)['id'])
+  raise Hopeless, 'no such purchase' unless purchase
+
+  purchase.update!(paid: true)
+end
+RUBY
+function handle(PDO $db, object $job): void
+{
+    $update = $db->prepare('UPDATE purchases SET paid = true WHERE id = ?');
+    $update->execute([json_decode($job->payload)->id]);
+    if ($update->rowCount() === 0) {
+        GIVE_UP
+    }
+}
+PHP
 
 sub save
 {
@@ -39,7 +84,7 @@ sub save
 	return append_to_file($path, $text);
 }
 
-# The command line that runs a script in the reader's terminal, as the page's first commands have left it.
+# The command line that runs a script in the reader's terminal, as the first commands have left it.
 sub in_terminal
 {
 	my ($script) = @_;
@@ -63,13 +108,13 @@ sub sql_ok
 	return prints_ok('psql -XAtq -v ON_ERROR_STOP=1 -f ~/pasted.sql', $block->{output}, "$block->{place} gives what it says");
 }
 
-# Runs the commands of "Set up", and keeps their directory and their variables.
+# Runs the first commands of a worker's comment, and keeps their directory and their variables.
 sub set_up
 {
 	my ($block) = @_;
 	my ($packages) = $block->{code} =~ /^sudo apt install -y (.*)/m;
 
-	is(join(' ', grep { !$is_needed{$_} } split ' ', $packages), '', "the page's packages are installed");
+	is(join(' ', grep { !$is_needed{$_} } split ' ', $packages), '', "the example's packages are installed");
 	save("$home/terminal", "cd '$ENV{TEST_INPUTS}'\nexport PGUSER=app\nsudo() { :; }\n");
 	return prints_ok("{\n$block->{code}} >/dev/null\n" . '{ export -p; echo "cd $PWD"; } >~/terminal', '', "$block->{place} runs");
 }
@@ -105,20 +150,20 @@ sub stop_worker
 	return;
 }
 
-sub follow_page
+sub follow_comments
 {
 	my ($language) = @_;
-	my ($page, $files, $folder) = ("doc/howto/$language.md", $languages{$language}, "$home/shop-$language");
-	my ($setup, $run_push, $run_worker) = (page_blocks($page, 'sh'))[ -3 .. -1 ];    # The page for Ruby begins with Active Job.
-	my $create = (page_blocks($page, 'sql'))[-1];
-	my ($is_paid, $push_bad, $redrive) = page_blocks('doc/howto/example-workers.md', 'sql');
-	my @programs = map { $_->{code} } page_blocks($page, $language);
-	my ($handle) = grep { /\bhandle\(/ } @programs;
+	my ($files, $folder) = ($languages{$language}, "$home/shop-$language");
+	my ($setup, $run_worker) = comment_blocks("doc/clients/$language/$files->{worker}");
+	my ($create, $run_push) = comment_blocks("doc/examples/$files->{push}");
+	my ($give_up) = $languages_page =~ /^## $language\n.*?To give up a job, (?:write `(.*?)`)?/msi;
+	my $handle = $handlers{$language} =~ s/GIVE_UP/$give_up/r;
+	my $as_app = sub { return $node->safe_psql($language, "set role app; $_[0]") };
 
 	page_database($node, $language);
 	set_up($setup);
 	sql_ok($create);
-	save("$folder/$files->{push}", (grep { /queue_push/ } @programs)[0]);
+	save("$folder/$files->{push}", example_block($files->{push})->{code});
 	prints_ok($run_push->{code}, $run_push->{output}, 'the program pushes');
 
 	my $code = slurp_file("$folder/$files->{worker}");
@@ -127,13 +172,14 @@ sub follow_page
 	save("$folder/$files->{worker}", $code);
 	start_worker($run_worker->{code});
 	await_empty_queue();
-	sql_ok($is_paid);
+	is($as_app->('select id, paid from purchases'), '1|t', 'the job is done');
 	is($complaints, '', 'the worker has printed nothing');
 
-	sql_ok($push_bad);
+	$as_app->(q{select queue_push('purchases', '{"id": 404}')});
 	await_empty_queue();
 	is($node->safe_psql($language, 'select attempts from qlog_dead_letters'), 1, 'a hopeless job is not retried');
-	sql_ok($redrive);
+	is($as_app->(q{select payload from qlog_dead_letters where reason like '%no such purchase%'}), '{"id": 404}', 'its dead letter has the error');
+	is($as_app->(q{insert into purchases (id) values (404); select queue_redrive('purchases')}), 1, 'it is redriven');
 	await_empty_queue();
 	is($node->safe_psql($language, 'select id from purchases where paid order by id'), "1\n404", 'the redriven job is done');
 	stop_worker();
@@ -143,7 +189,7 @@ sub follow_page
 # The push of the page commits and rolls back with Spring's transaction. An update fails, but has pushed.
 sub try_spring
 {
-	my $push = (page_blocks('doc/howto/java.md', 'java'))[1]{code};
+	my ($push) = $languages_page =~ /`(jdbc\.queryForObject.*?)`/;
 
 	save("$home/shop-java/Spring.java", <<~"JAVA");
 		import org.springframework.jdbc.core.JdbcTemplate;
@@ -197,7 +243,7 @@ sub try_rails
 {
 	my $page = 'doc/howto/rails.md';
 	my ($initializer) = grep { /ignore_tables/ } map { $_->{code} } page_blocks($page, 'ruby');
-	my ($serve) = slurp_file("$ENV{TEST_INPUTS}/$page") =~ /`(bin\/rails runner .*?)`/;
+	my ($serve) = (comment_blocks('doc/clients/ruby/worker.rb'))[2]{code} =~ /(.*)/;
 	my $tables = q{bin/rails db:schema:dump; grep -o 'create_table "[^"]*"' db/schema.rb};
 
 	make_rails_application();
@@ -226,10 +272,10 @@ $node->reload;
 
 foreach my $language (sort keys %languages)
 {
-	subtest "the page for $language" => sub {
+	subtest "the examples for $language" => sub {
 		local @ENV{qw(HOME PGHOST PGPORT PGDATABASE)} = ($home, $node->host, $node->port, $language);
 
-		follow_page($language);
+		follow_comments($language);
 		try_spring() if $language eq 'java';
 		prints_ok('PGOPTIONS=--search_path=public php push.php', "pushed purchase 2\n", "the push works with Laravel's search path") if $language eq 'php';
 		try_rails() if $language eq 'ruby';

@@ -31,7 +31,7 @@ sub new
 		'config.ru' => '',
 		'Rakefile' => "require_relative 'config/application'\nRails.application.load_tasks\n",
 		'config/application.rb' => "%w[rails active_record/railtie active_job/railtie action_mailer/railtie].each { require _1 }\n"
-		  . block('ruby', 'queue_adapter') . <<~'RUBY',
+		  . block('rails', 'queue_adapter') . <<~'RUBY',
 			Shop::Application.configure do
 			  config.load_defaults Rails::VERSION::STRING.to_f
 			  config.eager_load = false
@@ -44,7 +44,7 @@ sub new
 		'config/database.yml' => "$yaml->{code}  database: <%= ENV['PGDATABASE'] %>\n  prepared_statements: false\n  pool: 3\n  keepalives_count: 4\n"
 		  . "development: *default\nproduction: *default\n",
 		'config/qlog_adapter.rb' => slurp_file("$ENV{TEST_INPUTS}/doc/clients/ruby/qlog_adapter.rb"),
-		'config/initializers/qlog.rb' => block('ruby', 'ignore_tables'),
+		'config/initializers/qlog.rb' => block('rails', 'ignore_tables'),
 		'db/seeds.rb' => '',
 		%further);
 

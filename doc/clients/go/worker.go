@@ -1,4 +1,30 @@
-// A qlog worker on database/sql and lib/pq. Copy it, and replace handle. See doc/howto/go.md.
+// A qlog worker on database/sql and lib/pq. See doc/howto/other-languages.md#go.
+// It needs Go 1.18 and lib/pq 1.10.7 or later.
+//
+// On Debian, run this at the top of qlog's source tree. The PG* variables must name your database.
+//
+//     sudo apt install -y golang-go golang-github-lib-pq-dev
+//     mkdir -p ~/shop-go && cp doc/clients/go/worker.go ~/shop-go && cd ~/shop-go
+//     export GO111MODULE=off GOPATH=/usr/share/gocode
+//
+// The last line selects Debian's lib/pq. In a module, run "go get github.com/lib/pq" instead.
+// Over TCP, lib/pq demands TLS unless you set PGSSLMODE=disable.
+//
+// Replace handle, and start the worker with your queue. Build it, because "go run" does not pass
+// SIGTERM on.
+//
+//     go build -o worker worker.go
+//     QUEUE=purchases ./worker
+//
+// Run more processes for more jobs at once. Each needs two connections: one for the job, and one
+// that renews its lease every second. So keep the queue's lease at 5 s or more.
+// PgBouncer in transaction mode works. It needs ignore_startup_parameters = extra_float_digits,
+// and your producers need binary_parameters=yes, as the worker has it. A []byte is then sent in
+// binary form, so pass it only as "payload_bytes => $1".
+//
+// If handle commits or rolls back, the job fails, but its later statements can commit without the
+// ack. To prevent that, set qlog.require_ack for the worker's role. RESET ALL fails the job too.
+
 package main
 
 import (

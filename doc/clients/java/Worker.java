@@ -1,4 +1,31 @@
-// A qlog worker on JDBC and HikariCP. Copy it, and replace handle(). See doc/howto/java.md.
+// A qlog worker on Java 17, JDBC and HikariCP. See doc/howto/other-languages.md#java.
+//
+// On Debian, run this at the top of qlog's source tree. The PG* variables must name your database.
+// JDBC connects over TCP, so your role needs a password. Choose a better one than "secret".
+//
+//     sudo apt install -y default-jdk-headless libpostgresql-jdbc-java libhikaricp-java libslf4j-java
+//     mkdir -p ~/shop-java && cp doc/clients/java/Worker.java ~/shop-java && cd ~/shop-java
+//     psql -c "ALTER ROLE CURRENT_USER PASSWORD 'secret'"
+//     jars=/usr/share/java
+//     export CLASSPATH=$jars/postgresql.jar:$jars/HikariCP.jar:$jars/slf4j-api.jar:$jars/slf4j-nop.jar
+//     export JDBC_URL="jdbc:postgresql://localhost:$PGPORT/$PGDATABASE?user=$PGUSER&password=secret"
+//
+// Replace handle(), and start the worker with your queue:
+//
+//     QUEUE=purchases java Worker.java
+//
+// Run more processes for more jobs at once. Each needs two connections: one for the job, and one
+// that renews its lease every second. So keep the queue's lease at 5 s or more.
+// PgBouncer in transaction mode works. It needs ignore_startup_parameters = extra_float_digits.
+// Before PgBouncer 1.21, add prepareThreshold=0 to the URL of your producers.
+//
+// Make socketTimeout longer than your longest statement, and than the worker's wait of 2 s.
+// If the database's host stops responding, the worker notices that after 15 s, but a job's own
+// statement waits until JOB_TIMEOUT. After SIGTERM the JVM exits with 143, so give systemd
+// SuccessExitStatus=143.
+//
+// If handle commits or rolls back, the job fails, but its later statements can commit without the
+// ack. To prevent that, set qlog.require_ack for the worker's role. RESET ALL fails the job too.
 
 import com.zaxxer.hikari.HikariDataSource;
 import java.sql.*;

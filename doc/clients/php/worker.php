@@ -1,8 +1,31 @@
 <?php
 
-// A qlog worker on PDO. Copy it, and replace handle(). See doc/howto/php.md.
+// A qlog worker on PHP 8, with pdo_pgsql and pcntl. See doc/howto/other-languages.md#php.
+//
+// On Debian, run this at the top of qlog's source tree. The PG* variables must name your database.
+//
+//     sudo apt install -y php-cli php-pgsql
+//     mkdir -p ~/shop-php && cp doc/clients/php/worker.php ~/shop-php && cd ~/shop-php
+//
+// Replace handle(), and start the worker with your queue:
+//
+//     QUEUE=purchases php worker.php
+//
+// Run more processes for more jobs at once. Each needs one connection. PgBouncer in transaction
+// mode works, if your producers also connect with PDO::PGSQL_ATTR_DISABLE_PREPARES.
+//
 // PHP has no thread that could renew a lease. So the pop is a part of the job's transaction,
-// during which a lease cannot expire.
+// during which a lease cannot expire. This has consequences:
+//
+// - A handler cannot choose its isolation level. Set default_transaction_isolation for the role.
+// - A job whose message is deleted runs to its end. Then its ack fails, and it is rolled back.
+// - The worker cannot react to a signal during a statement or a library's blocking call. The server
+//   ends a statement after JOB_TIMEOUT, and the session of a hung job 30 s later. The process stays.
+// - The role needs SELECT on qlog_dead_letters, to see that a job has killed its last worker.
+//
+// In handle(), a signal ends sleep() early, and rollBack() throws an exception that fails the job.
+// If handle commits or rolls back, the job fails, but its later statements can commit without the
+// ack. To prevent that, set qlog.require_ack for the worker's role. RESET ALL fails the job too.
 
 declare(strict_types=1);
 

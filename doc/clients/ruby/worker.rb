@@ -1,6 +1,30 @@
 # frozen_string_literal: true
 
-# A qlog worker on Active Record. Copy it, and replace handle. See doc/howto/rails.md.
+# A qlog worker on Ruby 3 and Active Record. See doc/howto/other-languages.md#ruby.
+# It does not run the jobs of Active Job; qlog_adapter.rb does.
+#
+# On Debian, run this at the top of qlog's source tree. The PG* variables must name your database.
+#
+#     sudo apt install -y ruby ruby-activerecord ruby-pg
+#     mkdir -p ~/shop-ruby && cp doc/clients/ruby/worker.rb ~/shop-ruby && cd ~/shop-ruby
+#
+# Replace handle, and start the worker with your queue:
+#
+#     QUEUE=purchases ruby worker.rb
+#
+# In Rails, put this file into lib. The worker then connects as database.yml says, so copy the
+# timeouts and keepalives from the end of this file into it. Start it with:
+#
+#     bin/rails runner 'require "./lib/worker"; Worker.new.serve'
+#
+# Run more processes for more jobs at once. Each needs two connections: one for the job, and one
+# that renews its lease every second. So keep the queue's lease at 5 s or more.
+# PgBouncer in transaction mode works. Before its version 1.21, set prepared_statements: false.
+#
+# To interrupt a job, the worker kills its thread, which runs ensure blocks but no rescue.
+# In handle, reconnect! fails the job, as does ActiveRecord::Rollback outside a transaction block.
+# If handle commits or rolls back, the job fails, but its later statements can commit without the
+# ack. To prevent that, set qlog.require_ack for the worker's role. RESET ALL fails the job too.
 
 require 'active_record'
 require 'json'

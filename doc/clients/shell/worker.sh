@@ -1,5 +1,8 @@
 #!/usr/bin/env bash
-# A complete qlog worker on psql. Replace queues and handle. See doc/howto/other-clients.md.
+# A complete qlog worker on psql. Replace queues and handle. See doc/howto/other-languages.md#the-shell.
+#
+# To try it as it is, set the PG* variables, run "psql -f doc/clients/schema.sql", and start it with bash.
+# The variable CONCURRENCY sets the number of handlers. A handler runs under "set -e", and gives its SQL to with_ack.
 set -u
 export PGCLIENTENCODING=UTF8
 

@@ -1,4 +1,4 @@
-# The shell programs of doc/howto/other-clients.md.
+# The shell programs of doc/howto/other-languages.md.
 
 use strict;
 use warnings;
@@ -10,7 +10,7 @@ use QlogWire;
 use Test::More;
 
 my $node = client_server();
-my ($producer) = page_blocks('doc/howto/other-clients.md', 'bash');
+my $producer = example_block('push.sh');
 
 producer_ok($producer, [ 'bash', '-e', save_block($producer, 'push.sh') ]);
 worker_ok([ 'bash', "$ENV{TEST_INPUTS}/doc/clients/shell/worker.sh" ]);

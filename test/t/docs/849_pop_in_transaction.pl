@@ -1,4 +1,4 @@
-# The worker of doc/howto/other-languages.md that pops in its job's transaction keeps the reason of a failure, and waits after a lost worker.
+# The worker doc/examples/pop_in_transaction.py keeps the reason of a failure, and waits after a lost worker.
 # Needs: python3-psycopg
 
 use strict;
@@ -9,7 +9,7 @@ use QlogNode;
 use QlogPage;
 use Test::More;
 
-my $page = 'doc/howto/other-languages.md';
+my $example = 'pop_in_transaction.py';
 my $node = QlogNode->started('main', extension => 0, conf => ['fsync = off']);
 my $worker;
 
@@ -35,7 +35,7 @@ sub supervise_until
 	return $node->wait_until(
 		sub {
 			return 1 if sql($query) eq 't';
-			$worker = IPC::Run::start([ 'python3', '-c', (page_blocks($page, 'python'))[1]{code} ], '<', \undef, '2>', \my $errors)
+			$worker = IPC::Run::start([ 'python3', '-c', example_block($example)->{code} ], '<', \undef, '2>', \my $errors)
 			  if has_ended();
 			return 0;
 		},
@@ -46,7 +46,7 @@ my $letter = q{select attempts, reason from qlog_dead_letters where queue = 'lab
 my $has_letter = "select exists ($letter)";
 
 page_database($node, 'shop');
-page_sql_ok($node, 'shop', $page, 'app');
+block_sql_ok($node, 'shop', comment_blocks("doc/examples/$example"), 'app');
 supervise_until($has_letter);
 like(sql($letter), qr/^2\|duplicate key .*"label_order_id_key"/, 'the dead letter names the deferred constraint');
 is(sql('select count(*) from label'), 1, 'and the good job is done');

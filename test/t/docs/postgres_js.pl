@@ -1,4 +1,4 @@
-# The statements of doc/howto/other-languages.md work with postgres.js, which converts each value by the type that the server expects.
+# The statements of doc/howto/other-languages.md and its two workers work with postgres.js, which converts each value by the type that the server expects.
 # Needs from npm: postgres@4.4.0 postgres-3@npm:postgres@3.4.12
 
 use strict;
@@ -11,6 +11,7 @@ use Test::More;
 
 my $node = QlogNode->started('main', extension => 0, conf => ['fsync = off']);
 my $page = 'doc/howto/other-languages.md';
+my @workers = map { "doc/examples/$_.py" } qw(worker_with_steps pop_in_transaction);
 
 foreach my $driver (qw(postgres-3 postgres))
 {
@@ -18,10 +19,10 @@ foreach my $driver (qw(postgres-3 postgres))
 
 	page_database($node, $database);
 	$node->safe_psql($database, 'create extension qlog_jobs schema qlog');
-	page_sql_ok($node, $database, $page, 'app');
+	block_sql_ok($node, $database, comment_blocks($_), 'app') foreach @workers;
 
 	local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE)} = ($node->host, $node->port, 'app', $database);
-	command_like([ 'node', "$ENV{TEST_INPUTS}/test/clients/postgres_js.cjs", $driver, "$ENV{TEST_INPUTS}/$page" ],
+	command_like([ 'node', "$ENV{TEST_INPUTS}/test/clients/postgres_js.cjs", $driver, map { "$ENV{TEST_INPUTS}/$_" } @workers, $page ],
 		qr/^all checks have passed$/, "the statements with $driver");
 }
 $node->stop;
