@@ -1,5 +1,11 @@
 -- Replaces the pgmq of a database by qlog's, or qlog's by the original, in one transaction. See doc/howto/pgmq.md.
 -- Run it in psql as a superuser. The variable "install" has the command that installs the new one.
+-- It copies each message twice. Stop the applications first, and let their reads finish.
+--
+-- To go back, restore the original's files and run the first of these commands. For a pgmq in plain SQL, run the second.
+--
+--   psql -f doc/migrate/pgmq_swap.sql -v install='CREATE EXTENSION pgmq'
+--   psql -f doc/migrate/pgmq_swap.sql -v install='\i pgmq.sql'
 \set ON_ERROR_STOP on
 \if :{?install}
 \else
