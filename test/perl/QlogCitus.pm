@@ -1,4 +1,4 @@
-# QlogCitus: a node of the Citus cluster in the manual's two pages on Citus. Their own commands make the nodes, and their statements fill them.
+# QlogCitus: a node of the Citus cluster of the manual and its scripts doc/examples/citus_*. Their own commands make the nodes, and their statements fill them.
 #
 #   my ($coordinator, @workers) = QlogCitus->cluster;    # skips the test without Citus; the third worker is not started
 #   $coordinator->section_ok('Consume on each worker');
@@ -16,23 +16,26 @@ use PostgreSQL::Test::Utils;
 use QlogWire;
 use Test::More;
 
-my $page = 'doc/operations/citus-workers.md';
-my $coordinator_page = 'doc/operations/several-servers.md';
+my $page = 'doc/operations/several-servers.md';
+my $start_script = 'doc/examples/citus_start_nodes.sh';
 my $first_port = 9700;
 my @nodes;
 
-# Returns the code blocks of one language below a heading of either page, with the ports of this test.
-sub blocks
+# Returns the SQL below a heading of the page, or below a line "-- ## heading" of the scripts, with the ports of this test.
+sub statements
 {
-	my ($language, $heading) = @_;
-	my $text = join '', map { slurp_file("$ENV{TEST_INPUTS}/$_") } $page, $coordinator_page;
-	my ($section) = $text =~ /^###? \Q$heading\E\n(.*?)(?=^###? |\z)/ms or die "the pages lack '$heading'";
-	my @blocks = $section =~ /^```$language\n(.*?)^```$/msg or die "'$heading' has no $language code";
+	my ($heading) = @_;
+	my $scripts = join '', map { slurp_file($_) } glob "'$ENV{TEST_INPUTS}'/doc/examples/citus_*.sql";
+	my ($code) = $scripts =~ /^-- ## \Q$heading\E\n(.*?)(?=^-- ## |\z)/ms;
 
-	return map { s/\b(970\d)\b/$nodes[ $1 - $first_port ]->port/ger } @blocks;
+	($code) = slurp_file("$ENV{TEST_INPUTS}/$page") =~ /^### \Q$heading\E\n.*?^```sql\n(.*?)^```$/ms unless defined $code;
+	die "the manual lacks '$heading'" unless defined $code;
+	return $code =~ s/^--.*\n//mgr =~ s/\b(970\d)\b/$nodes[ $1 - $first_port ]->port/ger;
 }
 
-# These follow the page's settings. They save memory and time, and the last one allows the triggers of the tests.
+sub _start_commands { return slurp_file("$ENV{TEST_INPUTS}/$start_script") }
+
+# These follow the script's settings. They save memory and time, and the last one allows the triggers of the tests.
 my $settings = q{
 log_line_prefix = '%m [%p] '
 fsync = off
@@ -50,7 +53,7 @@ citus.node_connection_timeout = 60s
 citus.enable_unsafe_triggers = on
 };
 
-# Runs the shell commands of the page that start these nodes. Links lead them to the files of each node.
+# Runs the shell commands that start these nodes. Links lead them to the files of each node.
 sub _start_by
 {
 	my ($commands, @started) = @_;
@@ -63,14 +66,14 @@ sub _start_by
 		symlink $node->data_dir, "$dir/node" . $node->port or die $!;
 		symlink $node->logfile, "$dir/node" . $node->port . '.log' or die $!;
 	}
-	$commands =~ s/^CONF$/unix_socket_directories = '$sockets'${settings}CONF/m or die "$page has no settings";
+	$commands =~ s/^CONF$/unix_socket_directories = '$sockets'${settings}CONF/m or die "$start_script has no settings";
 	$commands =~ s/\binitdb\b/initdb --no-sync/;
 
 	# A server that inherits this variable gives it to its subscriptions. Citus then hides the shards from them, and a move loses rows.
 	delete local $ENV{PGAPPNAME};
-	my $ran = IPC::Run::run([ 'sh', '-ec', $commands ], '<', \undef, '>', "$dir/output", '2>&1', init => sub { chdir $dir });
+	my $ran = IPC::Run::run([ 'sh', '-c', $commands, 'sh', map { $_->port } @started ], '<', \undef, '>', "$dir/output", '2>&1', init => sub { chdir $dir });
 	$_->_update_pid(-1) foreach @started;
-	die "the commands of $page have failed:\n", slurp_file("$dir/output") unless $ran;
+	die "the commands of $start_script have failed:\n", slurp_file("$dir/output") unless $ran;
 	return;
 }
 
@@ -91,8 +94,7 @@ sub grown_database
 	my ($class) = @_;
 
 	$class->_make_nodes;
-	my ($commands) = blocks('sh', 'Start the nodes');
-	_start_by($commands =~ s/^.*(auto_create|CREATE EXTENSION).*\n//mgr, @nodes[ 0 .. 2 ]);
+	_start_by(_start_commands() =~ s/^.*(auto_create|CREATE EXTENSION).*\n//mgr, @nodes[ 0 .. 2 ]);
 	$_->sql('create extension citus') foreach @nodes[ 1, 2 ];
 	$nodes[0]->sql(
 		q{create extension qlog_own_schema cascade; create extension qlog_jobs schema qlog; select queue_push('mail', '0');
@@ -107,18 +109,12 @@ sub cluster
 	my ($class) = @_;
 
 	$class->_make_nodes;
-	_start_by(blocks('sh', 'Start the nodes'), @nodes[ 0 .. 2 ]);
-	$nodes[0]->section_ok('Start the nodes');
+	_start_by(_start_commands(), @nodes[ 0 .. 2 ]);
+	$nodes[0]->section_ok('Set up the cluster');
 	return @nodes;
 }
 
-# The reader's shell still has the function of the first block.
-sub start_third_worker
-{
-	my ($first) = blocks('sh', 'Start the nodes');
-
-	return _start_by(($first =~ s/^new_node \d.*\n//mr) . join('', blocks('sh', 'Add a worker')), $nodes[3]);
-}
+sub start_third_worker { return _start_by(_start_commands(), $nodes[3]) }
 
 # The helpers of QlogNode use the database postgres, and here they mean that of the page.
 sub connstr { return $_[0]->SUPER::connstr('shop') }
@@ -150,7 +146,7 @@ sub section_ok
 {
 	my ($self, $heading, $meanwhile) = @_;
 
-	return is($self->script(join('', blocks('sql', $heading)), $meanwhile), '', "the statements of '$heading' run");
+	return is($self->script(statements($heading), $meanwhile), '', "the statements of '$heading' run");
 }
 
 # The worker that has a tenant's rows.

@@ -1,4 +1,4 @@
-# The example of doc/operations/citus-workers.md runs on a real Citus, under seeded work of several tenants. Each node is killed, a worker is added,
+# The example of doc/examples/citus_worker_queues.sql runs on a real Citus, under seeded work of several tenants. Each node is killed, a worker is added,
 # shards move, and a worker is removed. The table orders is the twin of the queue: each of its rows must become one invoice, in the tenant's order.
 
 use strict;
@@ -83,7 +83,7 @@ sub twin_ok
 # What the page's query says of each node, by its port: its state, or undef if it is down.
 sub watch
 {
-	my $rows = $coordinator->session->query(QlogCitus::blocks('sql', 'Watch all nodes'))->{rows};
+	my $rows = $coordinator->session->query(QlogCitus::statements('Watch all nodes'))->{rows};
 
 	return { map { $_->[1] => $_->[2] eq 't' ? decode_json($_->[3]) : undef } @$rows };
 }
@@ -191,7 +191,7 @@ adjust($workers[2]);
 
 # Tenant 1 moves with a dead letter, a delayed message, a long job, and a retry that holds up further jobs.
 my ($old, $new) = ($coordinator->worker_of(1), $workers[2]);
-my ($procedure, $move) = QlogCitus::blocks('sql', 'Move a shard');
+my ($procedure, $move) = map { QlogCitus::statements($_) } 'Define the procedures', 'Move a shard';
 my $retry_limit = $old->sql(q{select options->>'retry_limit' from qlog_queues where queue = 'billing'});
 
 refuse_invoice(9001);
@@ -293,7 +293,7 @@ sub placements { return $coordinator->sql(q{select count(*) from pg_dist_shard_p
 # The plan has one move. Its tenant has two jobs on the worker that it leaves, and then one on the new worker.
 subtest 'a rebalance in which nodes fail' => sub {
 	my ($from) = grep { $_ != $old } @workers[ 0, 1 ];
-	my ($rebalance) = QlogCitus::blocks('sql', 'Rebalance');
+	my ($rebalance) = QlogCitus::statements('Rebalance');
 	my $tenant = $coordinator->sql(
 		q{select min(t) from generate_series(1, 12) t, get_rebalance_table_shards_plan('orders')
 		  where shardid = get_shard_id_for_distribution_column('orders', t)});
@@ -354,7 +354,7 @@ subtest 'a rebalance in which nodes fail' => sub {
 };
 twin_ok('after the rebalance');
 
-my ($drain, $drain_others, $remove) = QlogCitus::blocks('sql', 'Remove a worker');
+my ($drain, $drain_others, $remove) = map { QlogCitus::statements($_) } 'Move the shards of orders', 'Move the other shards', 'Remove the worker';
 my ($leaving, $heir) = @workers;
 my $tenant = $coordinator->tenant_on($leaving, 1);
 

@@ -21,7 +21,8 @@ $ENV{PGOPTIONS} = '-c search_path=public,qlog';
 # Runs SQL on both nodes directly, and returns "output of node 0/output of node 1".
 sub on_nodes { my ($sql) = @_; return join '/', map { $_->sql($sql) } @nodes }
 
-my ($path) = slurp_file("$ENV{TEST_INPUTS}/doc/operations/router.md") =~ /(options=\S+)/;
+my $setup = slurp_file("$ENV{TEST_INPUTS}/doc/examples/router.sql");
+my ($path) = $setup =~ /(options=\S+)/;
 sub address { my ($node, $database) = @_; return $node->connstr . " dbname=$database $path" }
 
 # Runs statements on the router, and compares their lines of output, joined by blanks.
@@ -43,7 +44,7 @@ is($router->sqlstate("select qlog_router.spread($_)"), '22023', "the nodes $_ ar
 $router->sql("select qlog_router.spread('{0,1}')");
 
 # The page lists the functions that the router leaves out.
-my ($absent) = slurp_file("$ENV{TEST_INPUTS}/doc/operations/router.md") =~ /^## Functions that are not routed\n(.*?)^## /ms;
+my ($absent) = slurp_file("$ENV{TEST_INPUTS}/doc/operations/several-servers.md") =~ /^### Functions that are not routed\n\n(.*)/m;
 my $signatures = q{select proname || '(' || pg_get_function_arguments(oid) || ')' from pg_proc
 	where pronamespace = 'public'::regnamespace and proname ~ '^(has_)?queue_' and coalesce(proargnames[1], '') !~ '^(has_)?queue_' order by 1};
 
@@ -60,7 +61,7 @@ sub comparable
 }
 is_deeply(comparable(split /\n/, $router->sql($signatures)),
 	comparable(grep { /^(\w+)/ && index($absent, "`$1`") < 0 } split /\n/, $nodes[0]->sql($signatures)),
-	'each queue function is routed with the same arguments and defaults, or router.md says that it is not');
+	'each queue function is routed with the same arguments and defaults, or the manual says that it is not');
 
 # Queues by name. The hash is a stored format: "c" and "e" must stay on these nodes.
 gives("select qlog_router.nodes_of('c'), qlog_router.nodes_of('e')", '{0}|{1}', 'names hash to fixed nodes');
@@ -306,6 +307,13 @@ $router->sql('create database restored');
 IPC::Run::run([ 'pg_dump', $router->connstr('postgres') ], '>', \my $dump) or die 'pg_dump failed';
 $router->safe_psql('restored', $dump);
 is($router->safe_psql('restored', "select payload, qlog_router.nodes_of('other') from queue_peek('e')"), '1|{0,1}', 'a dump restores the router');
+
+# The manual's script, with the addresses and roles of this test.
+my @hosts = map { $_->connstr } @nodes;
+$router->sql('create database shop; create role router_app');
+$router->safe_psql('shop',
+	$setup =~ s/host=\S+ dbname=shop/shift(@hosts) . ' dbname=postgres'/ger =~ s/FOR postgres/FOR CURRENT_USER/r =~ s/\bapp\b/router_app/gr);
+is($router->safe_psql('shop', q{select payload from queue_peek('e')}), 1, 'doc/examples/router.sql makes a router');
 
 $_->stop foreach $router, @nodes;
 done_testing();
