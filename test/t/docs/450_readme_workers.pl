@@ -1,4 +1,4 @@
-# The README's programs, and the pushes and the two workers of doc/tour.md, do what the pages say, as an ordinary role after the README's installation.
+# The README's programs, and the tour of doc/examples with its two workers, do what they say, as an ordinary role after the README's installation.
 # Needs: python3-psycopg
 # Needs from npm: pg@8
 
@@ -13,7 +13,7 @@ use Test::More;
 
 my $node = QlogNode->started('main', extension => 0, conf => ['fsync = off']);
 my $dir = PostgreSQL::Test::Utils::tempdir;
-my ($pushes) = page_blocks('doc/tour.md', 'bash');
+my %tour = (python => 'tour.py', js => 'tour.mjs');
 my %programs = (python => [ 'python3', "$dir/worker.py" ], js => [ 'node', "$dir/worker.mjs" ]);
 my %workers;
 
@@ -50,8 +50,8 @@ foreach my $language (sort keys %programs)
 	local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE)} = ($node->host, $node->port, 'app', $language);
 	local @ENV{qw(PYTHONPATH PYTHONUNBUFFERED)} = ("$ENV{TEST_INPUTS}/doc/clients/python", 1);
 
-	is((run_command([ 'sh', '-ec', $pushes->{code} ]))[1], '', "$pushes->{place} runs");
-	append_to_file($programs{$language}[1], (page_blocks('doc/tour.md', $language))[0]{code});
+	block_sql_ok($node, $language, example_block('tour.sql'), 'app');
+	append_to_file($programs{$language}[1], example_block($tour{$language})->{code});
 	append_to_file("$dir/$language.log", '');
 	$workers{$language} = IPC::Run::start($programs{$language}, '<', '/dev/null', '&>', "$dir/$language.log");
 }

@@ -17,6 +17,7 @@ my @pages = ('README.md');
 
 find(sub { push @pages, $File::Find::name =~ s{^\Q$inputs\E/}{}r if /\.md$/ && $File::Find::dir !~ /node_modules/ }, "$inputs/doc");
 my @examples = map { page_blocks($_, 'js') } grep { slurp_file("$inputs/$_") =~ /^```js$/m } sort @pages;
+push @examples, map { example_block(s{.*/}{}r) } glob "$inputs/doc/examples/*.mjs";
 cmp_ok(scalar @examples, '>=', 9, 'the pages have examples');
 
 mkdir "$dir/node_modules";
