@@ -2,7 +2,7 @@
 
 It refuses the next request if the file "ban" exists, and all requests for the path /down. The text "slow" waits for the file "gate".
 A file "NAME.status" has the status for the path /hook/NAME.
-A POST to /moved/STATUS is redirected with that status, and any GET succeeds.
+A POST to /moved/STATUS is redirected with that status. A GET succeeds, unless it meets the ban.
 """
 
 import contextlib
@@ -40,7 +40,9 @@ class Service(BaseHTTPRequestHandler):
         self.wfile.write(json.dumps([[len(text)] for text in texts]).encode())
 
     def do_GET(self):
-        self.send_response(200)
+        self.send_response(429 if (directory / "ban").exists() else 200)
+        (directory / "ban").unlink(missing_ok=True)
+        self.send_header("Retry-After", "1")
         self.end_headers()
         self.wfile.write(b"[[0]]")
 

@@ -18,6 +18,13 @@ ok($node->poll_query_until('shop', 'select welcomed from users'), "... and so ha
 
 $node->safe_psql('shop', q{select schedule_run('tidying', 'nightly')});
 ok($node->poll_query_until('shop', 'select count(*) = 0 from visits'), 'a tick runs the job that has come from pg_cron');
+
+$node->safe_psql('shop', q{
+	select queue_push_batch_json('invoices', '[410, 503, 503]');
+	select queue_reject(lease_id, array[message_id], 'HTTP ' || payload) from queue_pop('invoices', 3)});
+page_sql_ok($node, 'shop', 'doc/howto/failures.md#run-dead-letters-again', 'app');
+is($node->safe_psql('shop', q{select count(*), max(attempt) from queue_pop('invoices', 10, auto_ack => true)}),
+	'2|1', 'one dead letter is deleted, and the others are redriven with all their attempts');
 $node->stop;
 
 done_testing();

@@ -1,4 +1,4 @@
-# The examples of doc/howto/services.md do what the page says, in Python and Node.js, against a service that bans.
+# The examples of doc/howto/services.md, and the embeddings and webhooks of doc/examples, do what they say, in Python and Node.js, against a service that bans.
 # Needs: python3-psycopg
 # Needs from npm: pg@8
 
@@ -29,15 +29,16 @@ $service = IPC::Run::start([ 'python3', "$inputs/test/clients/service.py", $port
 $node->wait_until(sub { -e "$dir/calls" }, 'the service');
 
 local @ENV{qw(PGHOST PGPORT PYTHONPATH)} = ($node->host, $node->port, "$inputs/doc/clients/python");
-local @ENV{qw(EMBED_URL no_proxy)} = ("http://127.0.0.1:$port/embed", '127.0.0.1');
+local @ENV{qw(EMBED_URL MAPS_URL no_proxy)} = ("http://127.0.0.1:$port/embed", "http://127.0.0.1:$port/maps", '127.0.0.1');
 
+# Starts the worker of an example, or else that of the page.
 sub start_runner
 {
-	my ($language, $section) = @_;
-	my ($block) = page_blocks("$page#$section", $language);
+	my ($language, $example) = @_;
+	my ($block) = $example ? example_block($example . ($language eq 'js' ? '.mjs' : '.py')) : page_blocks($page, $language);
 
 	local @ENV{qw(PGDATABASE PGUSER)} = ($language, 'app');
-	push @runners, IPC::Run::start([ @{ $programs{$language} }, $block->{code} ], '<', \undef, '2>>', "$dir/$language.log", init => sub { chdir $dir });
+	push @runners, IPC::Run::start([ @{ $programs{$language} }, $block->{code} ], '<', \undef, '>>', "$dir/$language.out", '2>>', "$dir/$language.log", init => sub { chdir $dir });
 	return;
 }
 
@@ -63,7 +64,7 @@ my $is_empty = q{depth = 0 from qlog_stat_queues where queue = 'embed'};
 foreach my $language (sort keys %programs)
 {
 	page_database($node, $language);
-	page_sql_ok($node, $language, $page, 'app');
+	block_sql_ok($node, $language, example_block('embeddings.sql'), 'app');
 
 	my $db = QlogWire->to($node, dbname => $language, user => 'app');
 
@@ -74,7 +75,7 @@ foreach my $language (sort keys %programs)
 
 	my $start = $db->value('select now()');
 
-	start_runner($language, 'the-worker');
+	start_runner($language, 'embeddings');
 	await($db, $is_empty);
 
 	my @calls = calls();
@@ -91,7 +92,7 @@ foreach my $language (sort keys %programs)
 	$db->value(q{update documents set body = 'slow' where id = 1});
 	$node->wait_until(sub { slurp_file("$dir/calls") =~ /slow/ }, 'the slow call');
 	$db->value(q{update documents set body = 'the newer text' where id = 1});
-	start_runner($language, 'the-worker');
+	start_runner($language, 'embeddings');
 	await($db, '(vector ->> 0)::int = 14 from embeddings where id = 1');
 
 	# The older job's INSERT locks the row, whether or not it changes it.
@@ -106,7 +107,7 @@ foreach my $language (sort keys %programs)
 	$db->value(q{update documents set body = 'a dead draft' where id = 3});
 	await($db, q{count(queue_reject(lease_id, array[message_id])) filter (where payload ->> 'id' = '3') = 1
 		from queue_pop('embed', partition => 'ann')});
-	start_runner($language, 'the-worker');
+	start_runner($language, 'embeddings');
 	$db->value(q{update documents set body = 'newer' where id = 3});
 	await($db, '(vector ->> 0)::int = 5 from embeddings where id = 3');
 	is($db->value(q{select queue_redrive('embed') >= 1}), 't', "$language: a dead letter is redriven");
@@ -116,7 +117,7 @@ foreach my $language (sort keys %programs)
 
 	local $ENV{EMBED_URL} = "http://127.0.0.1:$port/moved/301";
 	$db->value(q{update documents set body = 'redirected' where id = 3});
-	start_runner($language, 'the-worker');
+	start_runner($language, 'embeddings');
 	await($db, q{count(*) = 0 from qlog_messages where queue = 'embed' and state <> 'dead'});
 	like($db->value(q{select string_agg(reason, '') from qlog_dead_letters where payload ->> 'body' = 'redirected'}),
 		qr/HTTP (Error )?301/, "$language: a redirect fails the job");
@@ -138,8 +139,7 @@ subtest 'the trigger works for any role' => sub {
 	is($web->query($edit)->{error}, '42501', 'without SECURITY DEFINER it cannot');
 };
 
-my $hooks = 'webhooks-and-a-limit-for-each-tenant';
-my ($list, $resume, $give_up) = map { $_->{code} } page_blocks("$page#replay-what-a-receiver-has-missed", 'sql');
+my ($list, $resume, $give_up) = (split /^-- .*\n/m, example_block('webhooks.sql')->{code})[ -3 .. -1 ];
 
 # Returns the numbers of the events that a receiver has taken, or else refused.
 sub events_of
@@ -160,14 +160,16 @@ foreach my $language (sort keys %programs)
 	};
 	my $disabled = 'coalesce(string_agg(id || $$ $$ || missed, $$, $$ order by id), $$none$$) from (' . $list =~ s/;\s*\z//r . ') as listed';
 
-	# The page's own receiver does not exist.
+	block_sql_ok($node, $language, example_block('webhooks.sql'), 'app');
+
+	# The example's own receiver does not exist.
 	$db->value('delete from receivers');
 	subtest "$language: webhooks" => sub {
 		append_to_file("$dir/$_->[0].status", $_->[1]) foreach [ flaky => 500 ], [ shop => 410 ], [ silent => 503 ];
 		$add->($_, "hook/$_", '1, 5') foreach qw(good flaky shop silent);
 		$add->('down', 'down', '1, 5');
 		$db->value(q{update receivers set failing_since = now() - interval '73 h' where id = 'silent'});
-		start_runner($language, $hooks);
+		start_runner($language, 'webhooks');
 		await($db, "'shop 5, silent 5' = $disabled");
 		$node->wait_until(sub { events_of('flaky', 1) =~ /1 1/ && events_of('good') =~ /5/ }, 'a retry');
 		is(events_of('good'), '1 2 3 4 5', 'the failing receivers hold up no other');
@@ -175,10 +177,10 @@ foreach my $language (sort keys %programs)
 		is(events_of('flaky', 1) =~ s/1 ?//gr, '', 'no event passes a failing one');
 		is(scalar(uniq map { $_->{id} } grep { $_->{path} eq '/hook/flaky' } calls()), 1, 'a retry has the same id');
 
-		my ($pauses, $errors) = map { s/'embed'/'webhooks'/r } split /;\n/, (page_blocks("$page#watch-and-end-a-pause", 'sql'))[0]{code};
+		my ($pauses, $errors) = split /;\n/, (page_blocks("$page#see-who-waits-and-end-the-wait", 'sql'))[0]{code};
 
 		is($db->value("select count(*) from ($pauses) as paused where partition = 'down'"), 1, 'the page shows a key that waits');
-		is($db->value("select count(*) from ($errors) as errors where split_part ~ '429'"), 1, 'and what it has said');
+		is($db->value("select count(*) from ($errors) as errors where last_error ~ '429'"), 1, 'and what it has said');
 
 		unlink "$dir/flaky.status";
 		await($db, q{error is null and failing_since is null from receivers where id = 'flaky'});
@@ -202,11 +204,27 @@ foreach my $language (sort keys %programs)
 		my $moved = q{from qlog_messages where queue = 'webhooks' and partition ~ '^30'};
 
 		$add->($_, "moved/$_", '1, 1') foreach 301, 302, 303, 307, 308;
-		start_runner($language, $hooks);
+		start_runner($language, 'webhooks');
 		await($db, "count(*) = 0 $moved and last_error is null");
 		is($db->value("select count(*) $moved and last_error ~ ('HTTP (Error )?' || partition)"), 5, 'each job has failed, and names the status');
 		stop_runners();
 	};
+}
+
+page_database($node, 'page');
+page_sql_ok($node, 'page', $page, 'app');
+
+foreach my $language (sort keys %programs)
+{
+	my $db = QlogWire->to($node, dbname => $language, user => 'app');
+
+	$db->value(q{select queue_create('places', '{"retry_limit": 0}'), queue_push('places', '7')});
+	append_to_file("$dir/ban", '');
+	start_runner($language);
+	await($db, q{count(*) = 0 from qlog_messages where queue = 'places' and state <> 'dead'});
+	stop_runners();
+	ok(!-e "$dir/ban", "$language: the page's worker has met the ban");
+	is(slurp_file("$dir/$language.out"), "[[0]]\n", "$language: its job has waited, and lost no attempt");
 }
 $node->stop;
 
