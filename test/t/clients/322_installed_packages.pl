@@ -35,7 +35,7 @@ shell("tar -czf lossless-json.tgz -C '$libraries' lossless-json");
 
 # The newest npm allows less by default than the one that comes with Node.js.
 my $npm = (run_command([ 'node', '-p', 'require.resolve("npm/package.json")' ]))[0] =~ s{package\.json$}{bin/npm-cli.js}r;
-my ($page) = page_blocks('doc/reference/node.md', 'sh');
+my (undef, $page) = page_blocks('doc/reference/packages.md#install', 'sh');
 my ($git_source) = $page->{code} =~ /^npm install pg ("git.*)/m or die 'the page has no git URL';
 local $ENV{url} = "file://$dir/qlog";
 

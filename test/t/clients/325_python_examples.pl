@@ -1,4 +1,4 @@
-# The Python package's examples that 143_python does not run.
+# The Python package's examples of batches, ORMs and tests, and that of its README.
 # Needs: python3-psycopg python3-psycopg2 python3-sqlalchemy python3-django tzdata
 
 use strict;
@@ -31,7 +31,7 @@ sub block_ok
 
 sub paid { return $node->sql('select sum(amount) from payment'); }
 
-block_ok((page_blocks('doc/reference/python.md', 'python'))[0]);
+block_ok(example_block('batches.py'));
 is(paid(), 50, 'the batch is stored');
 block_ok((page_blocks('doc/clients/python/README.md', 'python'))[0]);
 cmp_ok(paid(), '>=', 10, 'a payment is stored');

@@ -57,22 +57,24 @@ sub reader_database
 subtest 'the pages' => sub {
 	local $ENV{PGUSER} = $ENV{PGUSER};
 	my $payments = "select string_agg(id::text, ' ' order by id) from payment";
-	my ($producer) = page_blocks('doc/node.md', 'js');
-	my ($batches) = page_blocks('doc/reference/node.md', 'js');
+	my $pushes = q{select queue_push(case n when 1 then 'urgent' else 'payments' end, json_build_object('id', n, 'amount', 10 * n))
+		from generate_series(1, 3) as n};
+	my $batches = example_block('batches.mjs');
 
 	my $sql = reader_database('batches');
-	is(output_of($_->{code}), $_->{output}, "$_->{place} prints what it says") foreach $producer, $batches;
+	$sql->($pushes);
+	is(output_of($batches->{code}), $batches->{output}, "$batches->{place} prints what it says");
 	is($sql->($payments), '2 3', 'the batch is stored');
 
 	my ($tests) = grep { $_->{code} =~ /runJob/ } page_blocks('doc/howto/testing.md', 'js');
-	reader_database('tests');
-	is(output_of($_->{code}), $_->{output}, "$_->{place} prints what it says") foreach $producer, $tests;
+	reader_database('tests')->($pushes);
+	is(output_of($tests->{code}), $tests->{output}, "$tests->{place} prints what it says");
 
 	$sql = reader_database('readme');
 	is(output_of((page_blocks('doc/clients/node/README.md', 'js'))[0]{code}) . $sql->($payments), '1', 'the README');
 
 	$sql = reader_database('frameworks');
-	output_of($producer->{code});
+	$sql->($pushes);
 	is(output_of(q{
 		import { integer, pgTable } from 'drizzle-orm/pg-core';
 		import newKnex from 'knex';

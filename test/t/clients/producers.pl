@@ -1,4 +1,4 @@
-# The Producers of both packages: their guide, a server that is killed, a changed extension, and a router.
+# The Producers of both packages: their examples, a server that is killed, a changed extension, and a router.
 # Needs: python3-psycopg
 # Needs from npm: pg@8
 
@@ -35,8 +35,20 @@ sub output_of
 foreach my $language (qw(js python))
 {
 	is(output_of($language, $_->{code}) . "\n", $_->{output}, "$_->{place} prints what it says")
-	  foreach page_blocks('doc/howto/producer.md', $language);
+	  foreach page_blocks('doc/reference/packages.md#producer', $language);
 }
+
+is(output_of('python', <<'PYTHON'), 100, 'the tasks of one loop share an AsyncProducer');
+import asyncio
+from qlog_pg import AsyncProducer
+
+async def main():
+    async with AsyncProducer() as producer:
+        ids = await asyncio.gather(*(producer.push("events", {"id": n}) for n in range(100)))
+        print(len(set(ids)))
+
+asyncio.run(main())
+PYTHON
 
 producers_ok($node, 'postgres', 'public', sub { $node->kill9_everything; $node->start });
 

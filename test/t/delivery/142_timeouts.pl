@@ -1,4 +1,4 @@
-# PostgreSQL's timeouts during a wait and during a lease, as doc/howto/workers.md lists them.
+# PostgreSQL's timeouts during a wait and during a lease.
 
 use strict;
 use warnings;
