@@ -8,7 +8,7 @@ use QlogPackages;
 use QlogPage;
 use Test::More;
 
-my ($wrapper) = page_blocks('doc/howto/frameworks.md', 'ts');
+my $wrapper = example_block('slonik_wrapper.mts');
 
 local $ENV{QLOG_SLONIK_WRAPPER} = $wrapper->{code} =~ s/^import .*//mgr;
 direct_suite_ok(node_test([], 'large/more_libraries.test.js'));
