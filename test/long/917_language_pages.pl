@@ -263,7 +263,7 @@ sub try_rails
 
 	$node->safe_psql('ruby_test', q{select qlog.queue_push('purchases', '1')});
 	prints_ok('RAILS_ENV=test bin/rails db:truncate_all', '', 'Rails empties the tables');
-	return is($node->safe_psql('ruby_test', 'select (select count(*) from purchases), count(*) from qlog.qlog_messages'), '0|1', 'but no queue');
+	return is($node->safe_psql('ruby_test', 'select (select count(*) from purchases), count(*) from qlog.qlog_messages'), '0|0', 'and the queues');
 }
 
 # As on Debian, a connection over TCP needs a password.
