@@ -1,5 +1,5 @@
 # The examples of the last release's manual, in SQL, Python and Node.js, run on today's server and packages, and print what they say.
-# An example may fail only if test/releases/manual/exceptions.txt names its row under "Before you upgrade" in the changelog.
+# An example may fail only if test/releases/manual/exceptions.txt names its row in this release's page of doc/upgrading.
 # Needs the last release's manual
 # Needs: python3-psycopg python3-psycopg2 python3-sqlalchemy python3-django python3-celery tzdata
 # Needs from npm: pg@8 lossless-json@4.3.4 knex@3.3.0 drizzle-orm@0.45.4
@@ -159,12 +159,14 @@ try_page($_) foreach grep { $_ =~ ($ENV{QLOG_CASES} // '.') } sort @pages;
 $node->stop;
 note join ', ', map { "$examples_in{$_} examples in $_" } sort keys %examples_in;
 
-my ($changes) = slurp_file("$inputs/doc/changelog.md") =~ /^## (.*?)^## /ms;
-my @rows = ($changes =~ /^### Before you upgrade\n(.*?)(?=^#|\z)/ms ? $1 : '') =~ /^\|.*/mg;
+# The page of release 3.0.0 is 3.0.md. A release that breaks nothing has none.
+my ($release) = slurp_file("$inputs/doc/changelog.md") =~ /^## (\S+)/m;
+my $steps = 'doc/upgrading/' . $release =~ s/\.0$//r . '.md';
+my @rows = -e "$inputs/$steps" ? slurp_file("$inputs/$steps") =~ /^\|.*/mg : ();
 
 foreach my $place (sort keys %exceptions)
 {
-	is(scalar(grep { $exceptions{$place} ne '' && index($_, $exceptions{$place}) >= 0 } @rows), 1, "the exception for $place has its row in the changelog");
+	is(scalar(grep { $exceptions{$place} ne '' && index($_, $exceptions{$place}) >= 0 } @rows), 1, "the exception for $place has its row in $steps");
 }
 if (!$ENV{QLOG_CASES})
 {
