@@ -2,6 +2,8 @@
 
 Usage: python3 test/bench/page.py DIRECTORY_OF_RESULTS
 
+Each block goes to the page that has its mark: doc/benchmarks.md has the figures for users, and doc/internals/benchmarks.md
+those that guard against regressions.
 A directory with only some cases, such as "ceilings", renews their figures and leaves all others as they are.
 The figures of the README need the cases push, variants, pop, standby and picture.
 """
@@ -21,14 +23,14 @@ from producers import CALLERS
 from stream import HANDLERS
 
 TOP = Path(__file__).resolve().parents[2]
-PAGES = ("README.md", "doc/benchmarks.md", "doc/operations/memory-and-disk.md")
+PAGES = ("README.md", "doc/benchmarks.md", "doc/internals/benchmarks.md", "doc/operations/memory-and-disk.md")
 CLIENTS = {1: "1 client", 16: "16 clients", 64: "64 clients"}
 
 # The label of a row, the comparison that has its figures, and our side in it.
 SHAPES = [*((f"push, {label}", f"push {n}", "qlog") for n, label in CLIENTS.items()),
-          ("push with a new key each time", "push 16", "new key"), ("push with a dedup id", "dedup", "qlog"), ("push with a delay", "delay", "qlog"),
+          ("push to a new partition", "push 16", "new key"), ("push with a dedup id", "dedup", "qlog"), ("push with a delay", "delay", "qlog"),
           ("push of 100, 4 clients", "batch", "qlog"), ("pop 1 and ack", "pop 1", "qlog"), ("pop 100 and ack, 4 clients", "pop 100", "qlog"),
-          ("the same over 200,000 keys", "pop 100", "keys"), ("push, pop and ack", "cycle", "qlog")]
+          ("the same, 200,000 partitions", "pop 100", "keys"), ("push, pop and ack", "cycle", "qlog")]
 STANDBY = [(f"push with a synchronous standby, {CLIENTS[n]}", f"standby {n}", "qlog") for n in (1, 16)]
 HEADLINES = [("push, 16 clients", "push 16"), ("push of 100, 4 clients", "batch"), ("pop 1 and ack, 16 clients", "pop 1"),
              ("pop 100 and ack, 4 clients", "pop 100")]
@@ -115,8 +117,8 @@ def against(comparison: str, side: str, peer: str) -> str:
 def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     """Return Markdown, without the columns that are empty because a peer was missing."""
     columns = [column for column in zip(head, *rows) if any(column[1:])]
-    cells = list(zip(*columns))
-    return "\n".join("| " + " | ".join(row) + " |" for row in [cells[0], ["---"] * len(columns), *cells[1:]])
+    first, *others = ("| " + " | ".join(row) + " |" for row in zip(*columns))
+    return "\n".join([first, "|---" * len(columns) + "|", *others])
 
 
 def pairs(rows: Iterable[Sequence[str]]) -> str:
@@ -387,6 +389,19 @@ def steady_plot() -> str:
                               ("disk in use without the WAL, MB", "disk by window"))))
 
 
+def write_blocks(texts: dict[str, str]) -> None:
+    """Renew each block in the page that has its mark. Write nothing if a block has no place."""
+    block = re.compile(rf"(<!--bench ({'|'.join(texts)})-->).*?(<!--end-->)", re.S)
+    pages = {name: (TOP / name).read_text() for name in PAGES}
+    blocks_of = {name: [match[2] for match in block.finditer(page)] for name, page in pages.items()}
+    if unplaced := set(texts).difference(*blocks_of.values()):
+        sys.exit(f"No page has a mark for the blocks {', '.join(sorted(unplaced))}.")
+    for name, blocks in blocks_of.items():
+        if blocks:
+            (TOP / name).write_text(block.sub(lambda m: f"{m[1]}\n\n{texts[m[2]].rstrip()}\n\n{m[3]}", pages[name]))
+            print(f"Wrote the blocks {', '.join(blocks)} of {name}.")
+
+
 def main(directory: str) -> None:
     for path in sorted(Path(directory).glob("*.json"), key=lambda path: path.stat().st_mtime):
         RESULTS.update(json.loads(path.read_text()))
@@ -468,12 +483,10 @@ def main(directory: str) -> None:
             pictures["steady"] = steady_plot()
     except KeyError as missing:
         sys.exit(f"{directory} lacks the figure {missing}. Run all default cases.")
+    write_blocks(texts)
     for name, svg in pictures.items():
         (TOP / f"doc/benchmarks/{name}.svg").write_text(svg)
-    for page in (TOP / name for name in PAGES):
-        page.write_text(re.sub(rf"(<!--bench ({'|'.join(texts)})-->).*?(<!--end-->)", lambda m: f"{m[1]}\n\n{texts[m[2]].rstrip()}\n\n{m[3]}",
-                               page.read_text(), flags=re.S))
-    print(f"Wrote the blocks {', '.join(texts)} of {' and '.join(PAGES)}, and {len(pictures)} plots. Check the sentences around them.")
+    print(f"Wrote {len(pictures)} plots. Check the sentences around the new figures.")
 
 
 if __name__ == "__main__":
