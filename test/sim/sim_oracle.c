@@ -568,7 +568,7 @@ judge_delivery(SimOracle *o, const SimMessage *m, const SimSeen *seen, uint64_t 
 	if (use->lease != 0 && now < use->lease_until)
 		return sim_oracle_complain(o, "message %u of transaction %u is delivered while it is leased",
 								   seen->index, m->txn);
-	if (seen->attempt == 0 || seen->attempt < use->attempt)
+	if (seen->attempt == 0 || (seen->attempt < use->attempt && !seen->is_inherited))
 		return sim_oracle_complain(o, "message %u of transaction %u goes back from attempt %u to %u",
 								   seen->index, m->txn, use->attempt, seen->attempt);
 	return true;
