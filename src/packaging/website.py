@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Builds the documentation into build/site with MkDocs. "make site" calls it at the top of the tree.
 
-The site has README.md, the manual and every file that their links lead to, at the same paths as in the tree.
+The site has README.md and the pages, pictures and programs that its links lead to, but not the pages for developers.
 doc/README.md gives the menu.
 """
 import os
@@ -14,6 +14,10 @@ import yaml
 from mkdocs.__main__ import cli
 
 PAGES = Path("build/site-pages")
+FOR_DEVELOPERS = ("doc/internals/", "test/")
+PICTURES = (".png", ".svg")
+# Code such as Queue[Mail](...) only looks like a link, so the first two alternatives pass over it.
+LINK = re.compile(r"^ *```.*?^ *```$|`[^`\n]*`|\[(?P<text>[^]\n]*)\]\((?!https?:|mailto:)(?P<path>[^)#]+)(?P<anchor>[^)]*)\)", re.M | re.S)
 STYLE = """
 .md-grid { max-width: 68rem }
 .md-typeset td code { word-break: normal }
@@ -29,25 +33,31 @@ def anchor(heading, separator):
 def convert(text):
     """Translate the parts of GitHub's Markdown that MkDocs reads differently."""
     text = re.sub(r"^   ```.*?^   ```", lambda code_in_list: textwrap.indent(code_in_list[0], " "), text, flags=re.M | re.S)
-    text = re.sub(r"^```hex (.*)", r'```text title="\1"', text, flags=re.M)
     return re.sub(r"^```output$", "```text", text, flags=re.M)
 
 
+def follow(link, page):
+    """Gather the target of a link, and return the link as the site has it."""
+    if not link["path"]:
+        return link[0]
+    target = Path(os.path.normpath(page.parent / link["path"]))
+    if str(target).startswith(FOR_DEVELOPERS):
+        return f"{link['text']} (`{target}`)"
+    return f"[{link['text']}]({Path(link['path']).with_name(gather(target).name)}{link['anchor']})"
+
+
 def gather(path):
-    """Copy a file into PAGES, and then the files that it links to."""
-    copy = PAGES / path
+    """Copy a file into PAGES, with the files that it links to, and return the copy. A program becomes a page of its own."""
+    copy = PAGES / (path if path.suffix in (".md", *PICTURES) else f"{path}.md")
     if copy.exists():
-        return
+        return copy
     copy.parent.mkdir(parents=True, exist_ok=True)
-    if path.suffix != ".md":
-        shutil.copyfile(path, copy)
-        return
-    text = path.read_text()
-    copy.write_text(convert(text))
-    # Code such as Queue[Mail](...) only looks like a link.
-    prose = re.sub(r"^ *```.*?^ *```$|`[^`\n]*`", "", text, flags=re.M | re.S)
-    for link in re.findall(r"\]\((?!https?:|mailto:)([^)#]+)", prose):
-        gather(Path(os.path.normpath(path.parent / link)))
+    shutil.copyfile(path, copy)
+    if path.suffix == ".md":
+        copy.write_text(convert(LINK.sub(lambda link: follow(link, path), path.read_text())))
+    elif path.suffix not in PICTURES:
+        copy.write_text(f"# {path.name}\n\n````{path.suffix[1:].replace('mjs', 'js').replace('mts', 'ts')}\n{path.read_text()}````\n")
+    return copy
 
 
 def menu():
@@ -69,8 +79,7 @@ def palette(system, scheme):
 
 def main():
     shutil.rmtree(PAGES, ignore_errors=True)
-    for page in [Path("README.md"), *Path("doc").glob("*.md"), *Path("doc").glob("*/*.md")]:
-        gather(page)
+    gather(Path("README.md"))
     (PAGES / "site.css").write_text(STYLE)
     Path("build/mkdocs.yml").write_text(yaml.dump({
         "site_name": "qlog for PostgreSQL", "docs_dir": PAGES.name, "site_dir": "site", "use_directory_urls": False,

@@ -56,7 +56,7 @@ sub unended_commands_of
 }
 
 my %anchors = map { abs_path($_) => anchors_of($_) } @pages;
-my (@no_file, @no_heading, %listed);
+my (@no_file, @no_heading, @to_internals, %listed);
 
 foreach my $page (@pages)
 {
@@ -71,12 +71,14 @@ foreach my $page (@pages)
 			next;
 		}
 		push @no_heading, "$page: $link" if defined $anchor && !$anchors{ abs_path($target) }{$anchor};
-		$listed{$target} = 1 if $page eq 'doc/README.md';
+		$listed{$target} = 1 if $page =~ m{^doc/(?:README|internals/contributing)\.md$};
+		push @to_internals, "$page: $link" if $page =~ m{^doc/(?!internals/)} && $path =~ m{\binternals/};
 	}
 }
 rule('each link leads to a file', @no_file);
 rule('each anchor is a heading of its page', @no_heading);
-rule('doc/README.md lists each page', grep { m{^doc/(?!README)} && !$listed{$_} } @pages);
+rule('the contents, or else the page for contributors, list each page', grep { m{^doc/(?!README|internals/contributing)} && !$listed{$_} } @pages);
+rule("no user's page relies on doc/internals", @to_internals);
 rule('each page that a hint, an alert, a package or the console names is there', map { missing_pages_in($_) } @shipped);
 rule('no meta-command of psql swallows the rest of a pasted block', map { unended_commands_of($_) } @pages);
 

@@ -9,11 +9,12 @@ build_and_check() {
   local page
   make --no-print-directory site || return
   for page in doc/**/*.md; do
-    # The folder "clients" has programs, and MkDocs gives a README the name "index".
-    [[ $page != doc/clients/* ]] || continue
+    # The folder "clients" has programs, "internals" is for developers, and MkDocs gives a README the name "index".
+    [[ $page != doc/@(clients|internals)/* ]] || continue
     page=${page/README/index}
     [ -s "build/site/${page%.md}.html" ] || { echo "the site lacks $page"; return 1; }
   done
+  [ ! -e build/site/doc/internals ] || { echo "the site has the pages for developers"; return 1; }
 }
 
 echo 1..1

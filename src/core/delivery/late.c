@@ -143,11 +143,12 @@ qc_late_fate(QcLate *late, QcLatePlace place, uint32_t *attempt)
 
 	if (given_back != QC_FATE_FREE)
 		return given_back;
-	if (flight == NULL || (flight->state == QC_FLIGHT_LEASED && !QC_MUTATED(QC_MUTANT_LATE_ACK_TAKES_LEASED)))
+	if (flight == NULL || flight->state == QC_FLIGHT_LEASED)
 		return late_fate_of_taken(late, place);
 
 	/* The timer worker may be writing the dead letter of an exhausted message. */
-	if (flight->state == QC_FLIGHT_EXHAUSTED || qc_flight_is_withdrawn(late->st, flight) || late_key_is_busy(late, cursor))
+	if ((flight->state == QC_FLIGHT_EXHAUSTED && !QC_MUTATED(QC_MUTANT_LATE_ACK_REVIVES)) ||
+		qc_flight_is_withdrawn(late->st, flight) || late_key_is_busy(late, cursor))
 		return QC_FATE_LOST;
 	claim = qc_claim_find(late->st, place.partition, place.position, 1);
 	if (claim != NULL)
