@@ -12,6 +12,7 @@
 #include "core/dir/whole_file.h"
 #include "core/format/walrec.h"
 #include "sim_dedup.h"
+#include "in_one_go.h"
 
 #include <errno.h>
 #include <stdlib.h>

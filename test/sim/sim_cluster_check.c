@@ -22,6 +22,7 @@
 #include "core/state/range.h"
 #include "core/state/travel.h"
 #include "sim_random.h"
+#include "in_one_go.h"
 
 /* The outcome that a node's WAL implies. */
 typedef struct Expected

@@ -12,6 +12,7 @@
 #include "core/base/mutant.h"
 #include "core/checkpoint/rows.h"
 #include "core/dir/following.h"
+#include "in_one_go.h"
 
 #define STORE		"store"
 #define SECOND		"second"	/* the store of diverted checkpoints; empty if there is none */

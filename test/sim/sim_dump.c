@@ -11,6 +11,7 @@
 
 #include "core/checkpoint/snapshot.h"
 #include "core/delivery/digest.h"
+#include "in_one_go.h"
 
 #include <stdlib.h>
 

@@ -15,6 +15,7 @@
 #include "core/commit/plan.h"
 #include "core/format/entry.h"
 #include "core/format/walrec.h"
+#include "in_one_go.h"
 
 #define SEGMENT		65536
 #define STATE		(4u << 20)

@@ -14,6 +14,7 @@
 #include "core/delivery/purge.h"
 #include "core/delivery/standing.h"
 #include "core/state/timer.h"
+#include "in_one_go.h"
 
 #include <stdlib.h>
 #include <string.h>

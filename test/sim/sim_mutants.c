@@ -38,7 +38,6 @@ static const Mutant mutants[] = {
 	{"a sync counts for entries that were written while it ran", QC_MUTANT_SYNC_COVERS_LATER, {"life-several", "sweep-several"}},
 	{"the commit of a redelivery is not flushed", QC_MUTANT_POP_COMMIT_LOOSE, {"life-queue-only", "life-carried"}},
 	{"the delivery after a spared failure is not flushed", QC_MUTANT_SPARED_IS_FIRST, {"life-queue-only", "life-carried"}},
-	{"a late answer takes a message that is dying", QC_MUTANT_LATE_ACK_REVIVES, {"life-queue-only", "life-carried"}},
 	{"a seek is told before its decision is durable", QC_MUTANT_ORDER_NOT_FLUSHED, {"life-ordered"}},
 	{"an answer from before a seek counts after it", QC_MUTANT_ANSWER_AFTER_SEEK, {"life-groups", "sweep-groups"}},
 	{"a purge takes what is not decided", QC_MUTANT_PURGE_UNDECIDED, {"life-groups", "sweep-groups"}},

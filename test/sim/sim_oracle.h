@@ -295,7 +295,8 @@ typedef struct SimSeen
 	int64_t		at;
 	uint32_t	attempt;		/* delivered or dead */
 	uint32_t	group;			/* ... of this group */
-	bool		is_inherited;	/* by a late answer: in any order, and with an attempt that an expiry may have given back */
+	bool		is_inherited;	/* by a late answer: in any order, and with an attempt that an
+								 * expiry may have given back */
 	bool		died;			/* in the dead side queue: not rejected, it came back too often */
 	SimShown	shown[SIM_GROUPS];	/* in its own place, after a crash */
 } SimSeen;

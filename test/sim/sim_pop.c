@@ -319,7 +319,10 @@ note_delivery(void *context, SimProc *p)
 				  &flight->hint, &pop->places[pop->nplaces++]);
 	}
 
-	/* An heir starts no work, so no limit applies to it. A crash may spare the attempt that it continues. */
+	/*
+	 * An heir starts no work, so no limit applies to it. A crash may spare the attempt that it
+	 * continues.
+	 */
 	if (pop->expired != NULL)
 		sim_oracle_sliced(p->world->oracle, pop->expired->lease);
 	else
@@ -487,8 +490,11 @@ sim_inherit(SimClient *client, SimHeld *held)
 		!take_end_credit(client))
 		return false;
 	pop = sim_arena_take(&p->arena, sizeof(Pop));
-	*pop = (Pop) {.client = client, .queue = p->world->oracle->queues[held->queue].id, .number = held->queue, .group = held->group,
-		.batch = held->n, .lease = sim_below(p->world, UINT64_MAX - 1) + 1, .expired = held};
+	*pop = (Pop)
+	{
+		.client = client, .queue = p->world->oracle->queues[held->queue].id, .number = held->queue, .group = held->group,
+		.batch = held->n, .lease = sim_below(p->world, UINT64_MAX - 1) + 1, .expired = held
+	};
 	return take_and_receive(pop, held->name, 0, held);
 }
 

@@ -13,6 +13,7 @@
 #include "core/delivery/lease.h"
 #include "core/space/dumped.h"
 #include "core/state/timer.h"
+#include "in_one_go.h"
 
 #include <stdlib.h>
 

@@ -9,6 +9,7 @@
 #include "core/format/row_batch.h"
 #include "core/state/acked.h"
 #include "unit.h"
+#include "in_one_go.h"
 
 static QcState *
 new_state(void)

@@ -11,6 +11,7 @@
 #include "core/delivery/view.h"
 #include "core/state/steps.h"
 #include "core/state/walk.h"
+#include "in_one_go.h"
 
 #define DEFAULT 101
 #define KEY		1000			/* the id of the first named partition */

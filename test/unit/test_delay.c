@@ -8,6 +8,7 @@
 #include "core/delivery/due.h"
 #include "core/state/timer.h"
 #include "unit.h"
+#include "in_one_go.h"
 
 #define SECOND	INT64_C(1000000)
 #define TARGET	101				/* default partition of queue 1 */

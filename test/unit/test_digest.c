@@ -16,6 +16,7 @@
 #include "core/delivery/standing.h"
 #include "core/state/range.h"
 #include "core/state/walk.h"
+#include "in_one_go.h"
 
 #define PLAIN 101
 #define NAMED 150

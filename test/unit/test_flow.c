@@ -10,6 +10,7 @@
 #include "core/state/share.h"
 #include "core/state/timer.h"
 #include "core/state/wait.h"
+#include "in_one_go.h"
 
 #define MANY		640			/* ten times the cursors that one hold frees, or that fairness
 								 * compares */

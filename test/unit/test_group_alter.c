@@ -10,6 +10,7 @@
 #include "core/delivery/digest.h"
 #include "core/state/group_definition.h"
 #include "core/state/wait.h"
+#include "in_one_go.h"
 
 #define NO_OPTION QC_OPTION_COUNT_
 

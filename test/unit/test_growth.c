@@ -11,6 +11,7 @@
 #include "core/delivery/purge.h"
 #include "core/state/cordon.h"
 #include "core/state/ready_map.h"
+#include "in_one_go.h"
 
 #define MB			(UINT64_C(1) << 20)
 #define PLAIN		101

@@ -10,6 +10,7 @@
 #include "core/delivery/view.h"
 #include "core/state/timer.h"
 #include "core/state/wait.h"
+#include "in_one_go.h"
 
 #define DEFAULT		101
 #define TIMES_MAX	400000

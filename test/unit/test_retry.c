@@ -7,6 +7,7 @@
 #include "core/delivery/due.h"
 #include "core/delivery/purge.h"
 #include "core/state/timer.h"
+#include "in_one_go.h"
 
 #define LANE 200
 #define ORDERED 150				/* a named partition of queue 1 */

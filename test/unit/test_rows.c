@@ -12,6 +12,7 @@
 #include "core/apply/sweep.h"
 #include "core/state/log.h"
 #include "sim_random.h"
+#include "in_one_go.h"
 
 #define ROUNDS		60
 #define QUEUES_MAX	60

@@ -16,6 +16,7 @@
 #include "core/delivery/ready.h"
 #include "core/delivery/standing.h"
 #include "core/state/claim.h"
+#include "in_one_go.h"
 
 #define KEYS		40
 #define ID(key)		(200 + 23 * (uint64_t) (key))	/* they span several chunks */

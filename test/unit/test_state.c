@@ -13,6 +13,7 @@
 #include "core/state/log.h"
 #include "core/state/range.h"
 #include "core/state/timer.h"
+#include "in_one_go.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -7,6 +7,7 @@
 #include "core/delivery/due.h"
 #include "core/state/alarm.h"
 #include "core/state/timer.h"
+#include "in_one_go.h"
 
 #define HOUR_US (INT64_C(3600) * 1000000)
 

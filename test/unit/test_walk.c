@@ -12,6 +12,7 @@
 #include "core/state/log.h"
 #include "core/state/walk.h"
 #include "unit.h"
+#include "in_one_go.h"
 
 #define HOUR	INT64_C(3600000000)
 

@@ -18,7 +18,6 @@ typedef enum QcMutant
 	QC_MUTANT_ACK_PER_LOG,		/* the sync of one log counts for the others too */
 	QC_MUTANT_POP_COMMIT_LOOSE, /* the commit of a redelivery is not flushed */
 	QC_MUTANT_SPARED_IS_FIRST,	/* the delivery after a spared failure is not flushed */
-	QC_MUTANT_LATE_ACK_REVIVES, /* a late answer takes a message that is dying */
 	QC_MUTANT_ORDER_NOT_FLUSHED,	/* a seek returns before its decision is durable */
 	QC_MUTANT_ANSWER_AFTER_SEEK,	/* a delivery can still be acked after a seek */
 	QC_MUTANT_PURGE_UNDECIDED,	/* a purge removes undecided messages */

@@ -19,7 +19,7 @@ extern QcStatus qc_sleeper_read(const QcSleepHost *host, uint64_t id, QcWriter *
 extern QcStatus qc_sleeper_install(QcState *st, uint64_t id, QcReader rows, QcUrgency urgency, QcError *err);
 
 /*
- * These take the place of qc_rows_load and qc_rows_loaded for a state that has a QcSleepHost. Every
+ * These take the place of qc_rows_load_unlinked and qc_rows_loaded for a state that has a QcSleepHost. Every
  * plain partition with a name row begins asleep. The first is a QcRowVisitor whose context is the state.
  */
 extern QcStatus qc_sleeper_load(void *state, const uint8_t *key, size_t key_len, const uint8_t *value,

@@ -61,7 +61,4 @@ qc_digest_passed(const QcDigest *digest)
 	return digest->partition - (digest->stage != QC_DIGEST_PARTITION);
 }
 
-/* Return the digest of a queue without sleepers in one go. This is for callers that do not share the state. */
-extern uint64_t qc_queue_digest(QcState *st, const QcQueue *queue);
-
 #endif							/* QC_DELIVERY_DIGEST_H */

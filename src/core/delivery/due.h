@@ -10,14 +10,11 @@
 #include "core/state/state.h"
 
 /*
- * Fire all due timers, and end overdue turns and throttlings. The ids of up to max expired leases go into
+ * Fire or cascade at most `budget` due timers, count them in *fired, and end overdue turns and throttlings. The ids of up to max expired leases go into
  * `expired`, and their number is returned; the caller logs a release for each. Such a lease fires
  * again a second later, so nothing is lost if the caller fails. An owned or pinned lease cannot
  * expire, and its clock restarts when it is no longer held.
  */
-extern uint32_t qc_timers_run(QcState *st, int64_t monotonic, uint64_t *expired, uint32_t max);
-
-/* Like qc_timers_run, but fire or cascade at most `budget` timers. *fired receives their number. */
 extern uint32_t qc_timers_step(QcState *st, int64_t monotonic, uint32_t budget, uint32_t *fired,
 							   uint64_t *expired, uint32_t max);
 

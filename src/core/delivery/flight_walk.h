@@ -28,9 +28,7 @@ typedef struct QcFlightWalk
 static inline const QcGroup *
 qc_flight_walk_resume(QcState *st, QcFlightWalk *walk)
 {
-	const QcQueue *queue = qc_queue_by_id(st, walk->queue);
-
-	walk->held = queue == NULL || queue->state == QC_QUEUE_DEAD ? NULL : qc_group_by_id(st, queue, walk->group);
+	walk->held = qc_walk_find_group(st, walk->queue, walk->group);
 	walk->has_ended |= walk->held == NULL;
 	walk->next = NULL;
 	walk->budget = QC_WALK_SLICE;

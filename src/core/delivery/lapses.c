@@ -35,7 +35,7 @@ lapses_has(QcLapses *lapses, uint64_t number)
 static uint64_t
 lapses_older(QcLapses *lapses, uint64_t number, QcLapseChain chain)
 {
-	uint16_t		distance = lapses_at(lapses, number)->older[chain];
+	uint16_t	distance = lapses_at(lapses, number)->older[chain];
 
 	qc_step(lapses->st);
 	return distance == 0 ? 0 : number - distance;
@@ -70,8 +70,8 @@ lapses_head_of_block(QcLapses *lapses, QcLapseKind kind, uint64_t partition, uin
 static uint64_t
 lapses_find_at(QcLapses *lapses, QcLapseKind kind, uint64_t lease, uint32_t group, uint64_t partition, uint64_t position)
 {
-	uint64_t		last = position / lapses_block_size(kind);
-	uint64_t		found = 0;
+	uint64_t	last = position / lapses_block_size(kind);
+	uint64_t	found = 0;
 
 	for (uint64_t block = last - (last > 0); block <= last; block++)
 	{
@@ -117,7 +117,7 @@ lapses_find_give_back(QcLapses *lapses, uint64_t lease, uint64_t from, uint64_t 
 static void
 lapses_link(QcLapses *lapses, QcLapseChain chain, uint64_t *head)
 {
-	uint64_t		number = lapses->count;
+	uint64_t	number = lapses->count;
 
 	lapses_at(lapses, number)->older[chain] = lapses_has(lapses, *head) ? (uint16_t) (number - *head) : 0;
 	*head = number;
@@ -126,8 +126,8 @@ lapses_link(QcLapses *lapses, QcLapseChain chain, uint64_t *head)
 void
 qc_lapses_add(QcLapses *lapses, const QcLapse *run)
 {
-	QcLapse  *added = lapses_at(lapses, ++lapses->count);
-	uint64_t		first = lapses->count;
+	QcLapse    *added = lapses_at(lapses, ++lapses->count);
+	uint64_t	first = lapses->count;
 
 	qc_assert_exclusive(lapses->st);
 	qc_assert(run->count <= lapses_block_size(run->kind));
@@ -165,7 +165,7 @@ lapses_describe(const QcState *st, const QcLease *lease, QcLapseKind kind, uint3
 void
 qc_lapses_note_slice(QcLapses *lapses, const QcLease *lease, const QcPutBackItem *items, uint32_t n)
 {
-	QcLapse	run = lapses_describe(lapses->st, lease, QC_LAPSE_EXPIRED, 0);
+	QcLapse		run = lapses_describe(lapses->st, lease, QC_LAPSE_EXPIRED, 0);
 
 	for (uint32_t i = 0; i < n; i++)
 	{
@@ -181,7 +181,7 @@ void
 qc_lapses_note_rest(QcLapses *lapses, const QcLease *lease, QcLapseKind kind, uint32_t pid)
 {
 	const QcState *st = lapses->st;
-	QcLapse	run = lapses_describe(st, lease, kind, pid);
+	QcLapse		run = lapses_describe(st, lease, kind, pid);
 
 	for (const QcFlight *flight = QC_AT(st, QcFlight, lease->flights.head); flight != NULL;)
 	{
@@ -199,7 +199,7 @@ qc_lapses_note_rest(QcLapses *lapses, const QcLease *lease, QcLapseKind kind, ui
 void
 qc_lapses_spoil(QcLapses *lapses, uint64_t lease)
 {
-	uint64_t		first = lapses_find_first(lapses, lease);
+	uint64_t	first = lapses_find_first(lapses, lease);
 
 	qc_assert_exclusive(lapses->st);
 	if (first != 0)
@@ -224,8 +224,8 @@ qc_lapses_knows(QcLapses *lapses, const QcLapsed *lapsed)
 uint32_t
 qc_lapses_copy_held(QcLapses *lapses, const QcLapsed *lapsed, QcLapse *runs)
 {
-	uint32_t		n = 0;
-	uint32_t		messages = 0;
+	uint32_t	n = 0;
+	uint32_t	messages = 0;
 
 	for (uint64_t at = lapsed->number; lapses_has(lapses, at) && messages < lapsed->first.nheld; at++)
 	{
@@ -243,7 +243,7 @@ qc_lapses_copy_held(QcLapses *lapses, const QcLapsed *lapsed, QcLapse *runs)
 static uint64_t
 lapses_find_of_lease(QcLapses *lapses, const QcLapsed *lapsed, QcLapseKind kind, uint64_t partition, uint64_t position)
 {
-	uint64_t		number = lapses_find_at(lapses, kind, lapsed->first.lease, 0, partition, position);
+	uint64_t	number = lapses_find_at(lapses, kind, lapsed->first.lease, 0, partition, position);
 
 	return number >= lapsed->number ? number : 0;
 }
@@ -257,7 +257,7 @@ qc_lapses_find_held(QcLapses *lapses, const QcLapsed *lapsed, uint64_t partition
 const QcLapse *
 qc_lapses_find_answer(QcLapses *lapses, const QcLapsed *lapsed, QcLapseKind kind, uint64_t partition, uint64_t position)
 {
-	uint64_t		number = lapses_find_of_lease(lapses, lapsed, kind, partition, position);
+	uint64_t	number = lapses_find_of_lease(lapses, lapsed, kind, partition, position);
 
 	return number == 0 ? NULL : lapses_at(lapses, number);
 }
@@ -279,7 +279,7 @@ qc_lapses_find_give_back_up_to(QcLapses *lapses, const QcLapsed *lapsed, uint64_
 bool
 qc_lapses_is_last(QcLapses *lapses, uint64_t lease, uint32_t group, uint64_t partition, uint64_t position)
 {
-	uint64_t		number = lapses_find_at(lapses, QC_LAPSE_EXPIRED, ANY_LEASE, group, partition, position);
+	uint64_t	number = lapses_find_at(lapses, QC_LAPSE_EXPIRED, ANY_LEASE, group, partition, position);
 
 	return number != 0 && lapses_at(lapses, number)->lease == lease;
 }

@@ -22,26 +22,26 @@ typedef enum QcLapseKind
 {
 	QC_LAPSE_EXPIRED,			/* the lease held the messages when it expired */
 	QC_LAPSE_TAKEN_AWAY,		/* it held them when another session gave the whole lease back */
-	QC_LAPSE_INHERITED,		/* a late answer has taken them into a new lease, the heir */
-	QC_LAPSE_GIVEN_BACK		/* a nack or a release has named them after the expiry */
+	QC_LAPSE_INHERITED,			/* a late answer has taken them into a new lease, the heir */
+	QC_LAPSE_GIVEN_BACK			/* a nack or a release has named them after the expiry */
 } QcLapseKind;
 
 /* A run is in at most one chain of each kind. */
 typedef enum QcLapseChain
 {
-	QC_LAPSES_BY_PLACE,		/* every run */
-	QC_LAPSES_BY_LEASE,		/* first runs, and those given back in a partition */
+	QC_LAPSES_BY_PLACE,			/* every run */
+	QC_LAPSES_BY_LEASE,			/* first runs, and those given back in a partition */
 	QC_LAPSE_CHAIN_KINDS
 } QcLapseChain;
 
 /* A run of positions, and what has happened to it. */
 typedef struct QcLapse
 {
-	uint64_t		lease;
-	uint64_t		partition;
-	uint64_t		first;
-	uint32_t		group;
-	uint16_t		count;
+	uint64_t	lease;
+	uint64_t	partition;
+	uint64_t	first;
+	uint32_t	group;
+	uint16_t	count;
 	uint8_t		kind;			/* QcLapseKind */
 	bool		is_first:1;		/* of its lease, whose other runs are all newer */
 	bool		had_lost:1;		/* it had lost messages before, not by its own answer */
@@ -51,15 +51,15 @@ typedef struct QcLapse
 	bool		has_given_back:1;	/* first run: the lease has runs of that kind */
 	bool		is_spoiled:1;	/* first run: a nack came during the expiry, so its positions are
 								 * not known */
-	uint32_t		nheld;			/* first run: the messages of all runs that the lease held */
-	uint16_t		older[QC_LAPSE_CHAIN_KINDS];	/* the distance to the next run of a chain, or 0 */
+	uint32_t	nheld;			/* first run: the messages of all runs that the lease held */
+	uint16_t	older[QC_LAPSE_CHAIN_KINDS];	/* the distance to the next run of a chain, or 0 */
 	uint32_t	pid;			/* of the process that has noted it */
 	uint32_t	popper;			/* QcLease.pid */
 	union
 	{
-		uint32_t		consumer;	/* QcLease.consumer */
-		uint64_t		heir;		/* QC_LAPSE_INHERITED */
-		uint64_t		lowest;		/* QC_LAPSE_GIVEN_BACK: so far, in this lease and partition */
+		uint32_t	consumer;	/* QcLease.consumer */
+		uint64_t	heir;		/* QC_LAPSE_INHERITED */
+		uint64_t	lowest;		/* QC_LAPSE_GIVEN_BACK: so far, in this lease and partition */
 	};
 	QcClaimant	transaction;	/* QC_LAPSE_INHERITED */
 } QcLapse;
@@ -68,16 +68,16 @@ typedef struct QcLapse
 typedef struct QcLapses
 {
 	const QcState *st;			/* in which its leases have lived */
-	uint64_t		count;			/* of the runs that were ever added */
-	QcLapse	ring[QC_LAPSES];
-	uint64_t		newest[QC_LAPSE_CHAIN_KINDS][QC_LAPSE_CHAINS];	/* each chain's head */
+	uint64_t	count;			/* of the runs that were ever added */
+	QcLapse		ring[QC_LAPSES];
+	uint64_t	newest[QC_LAPSE_CHAIN_KINDS][QC_LAPSE_CHAINS];	/* each chain's head */
 } QcLapses;
 
 /* A lease that the ring knows, or has known. */
 typedef struct QcLapsed
 {
-	uint64_t		number;			/* of its first run */
-	QcLapse	first;
+	uint64_t	number;			/* of its first run */
+	QcLapse		first;
 } QcLapsed;
 
 /* Does the run tell what its lease held at its end? The other kinds tell of later answers. */

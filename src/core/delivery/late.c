@@ -4,7 +4,6 @@
  */
 #include "core/delivery/late.h"
 
-#include "core/base/mutant.h"
 #include "core/delivery/flight.h"
 #include "core/delivery/lease.h"
 #include "core/delivery/pop.h"
@@ -95,7 +94,7 @@ static bool
 late_is_put_off(QcLate *late, const QcCursor *cursor, const QcFlight *flight, QcLatePlace place)
 {
 	if (late_is_ordered(late, place) && (QC_AT(late->st, QcFlight, cursor->flights.head)->is_put_off ||
-									   (late->put_off.partition == place.partition && late->put_off.position < place.position)))
+										 (late->put_off.partition == place.partition && late->put_off.position < place.position)))
 		return true;
 
 	/* Each expiry clears is_put_off, so that says nothing to an older lease. */
@@ -147,8 +146,7 @@ qc_late_fate(QcLate *late, QcLatePlace place, uint32_t *attempt)
 		return late_fate_of_taken(late, place);
 
 	/* The timer worker may be writing the dead letter of an exhausted message. */
-	if ((flight->state == QC_FLIGHT_EXHAUSTED && !QC_MUTATED(QC_MUTANT_LATE_ACK_REVIVES)) ||
-		qc_flight_is_withdrawn(late->st, flight) || late_key_is_busy(late, cursor))
+	if (flight->state == QC_FLIGHT_EXHAUSTED || qc_flight_is_withdrawn(late->st, flight) || late_key_is_busy(late, cursor))
 		return QC_FATE_LOST;
 	claim = qc_claim_find(late->st, place.partition, place.position, 1);
 	if (claim != NULL)

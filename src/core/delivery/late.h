@@ -10,12 +10,12 @@
 /* What has become of a message since it left the lease. For the last two, the answer waits. */
 typedef enum QcFate
 {
-	QC_FATE_FREE,					/* it is unfinished, and nobody holds it */
-	QC_FATE_ANSWERED,				/* the worker has answered it since */
-	QC_FATE_LOST,					/* somebody else holds it, has finished it or put it off, or
+	QC_FATE_FREE,				/* it is unfinished, and nobody holds it */
+	QC_FATE_ANSWERED,			/* the worker has answered it since */
+	QC_FATE_LOST,				/* somebody else holds it, has finished it or put it off, or
 								 * nothing is known */
 	QC_FATE_LOCKED,				/* another transaction has locked it */
-	QC_FATE_ANSWERING,				/* another transaction has a late answer of this lease for it */
+	QC_FATE_ANSWERING,			/* another transaction has a late answer of this lease for it */
 } QcFate;
 
 /* Where a message is. */

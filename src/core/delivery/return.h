@@ -86,16 +86,22 @@ qc_return_handed_back(QcReturnTime at, int64_t delay_us, bool postpones)
 static inline QcReturn
 qc_return_refused(QcReturnTime at, int64_t delay_us, bool counts, bool holds_key)
 {
-	return (QcReturn) {.at = at, .delay_us = delay_us, .cause = QC_DEAD_REFUSED, .charge = counts ? QC_CHARGE_SPARES : QC_CHARGE_WAITS,
-		.refused = true, .holds_key = holds_key};
+	return (QcReturn)
+	{
+		.at = at, .delay_us = delay_us, .cause = QC_DEAD_REFUSED, .charge = counts ? QC_CHARGE_SPARES : QC_CHARGE_WAITS,
+			.refused = true, .holds_key = holds_key
+	};
 }
 
 /* It has met a conflict. 1.11 has logged a refusal as a conflict with a delay of its own. */
 static inline QcReturn
 qc_return_in_conflict(QcReturnTime at, int64_t delay_us, bool counts)
 {
-	return (QcReturn) {.at = at, .delay_us = delay_us, .cause = QC_DEAD_LASTING, .charge = counts ? QC_CHARGE_SPARES : QC_CHARGE_WAITS,
-		.refused = delay_us != (int64_t) QC_DELAY_RULE};
+	return (QcReturn)
+	{
+		.at = at, .delay_us = delay_us, .cause = QC_DEAD_LASTING, .charge = counts ? QC_CHARGE_SPARES : QC_CHARGE_WAITS,
+			.refused = delay_us != (int64_t) QC_DELAY_RULE
+	};
 }
 
 /* The copy of a queue takes it over, with the wait that it had. */

@@ -36,6 +36,15 @@ extern QcPartition *qc_resident_after(QcState *st, const QcQueue *queue, uint64_
 /* Return the resident partition with the highest id below `before`, which is not 0, or NULL. */
 extern QcPartition *qc_resident_before(QcState *st, const QcQueue *queue, uint64_t before);
 
+/* Find a group again in a later hold. Returns NULL if it or its queue is gone. */
+static inline QcGroup *
+qc_walk_find_group(QcState *st, uint64_t queue_id, uint64_t group_id)
+{
+	const QcQueue *queue = qc_queue_by_id(st, queue_id);
+
+	return queue == NULL || queue->state == QC_QUEUE_DEAD ? NULL : qc_group_by_id(st, queue, group_id);
+}
+
 /* Enter an object in its list and its tree, or remove it from both. These need the exclusive lock. */
 extern void qc_walk_add_queue(QcState *st, QcRef ref);
 extern void qc_walk_remove_queue(QcState *st, QcRef ref);

@@ -101,7 +101,7 @@ late_find_queue(Late *late)
 static bool
 late_list_all(Late *late)
 {
-	QcLapse  *runs = palloc(Min(late->judge.lapsed.first.nheld, QC_LAPSES) * sizeof(QcLapse));
+	QcLapse    *runs = palloc(Min(late->judge.lapsed.first.nheld, QC_LAPSES) * sizeof(QcLapse));
 	uint32		nruns;
 
 	qlog_lock_state_shared();
@@ -270,7 +270,7 @@ static void
 late_deliver(Late *late, QcSmallPlan *small, const QcDeliverItem *items, uint32 nitems)
 {
 	QcDeliver	deliver = {.queue = late->queue.id, .group = late->judge.lapsed.first.group, .lease_us = (uint64) late->queue.options.value[QC_OPT_LEASE]};
-	QcLapse	run = {.lease = late->lease, .kind = QC_LAPSE_INHERITED, .transaction = {.transaction = QLOG_MY_LXID, .backend = QLOG_MY_BACKEND}};
+	QcLapse		run = {.lease = late->lease, .kind = QC_LAPSE_INHERITED, .transaction = {.transaction = QLOG_MY_LXID, .backend = QLOG_MY_BACKEND}};
 	QcWriter	w = qc_plan_small_writer(small);
 	QcLease    *heir;
 
@@ -542,7 +542,7 @@ late_spoil_if_expiring(uint64 id)
 static void
 late_note_given_back(const Late *late)
 {
-	QcLapse	run = {.lease = late->lease, .kind = QC_LAPSE_GIVEN_BACK, .pid = (uint32) MyProcPid, .was_whole = late->nlocs == late->judge.lapsed.first.nheld};
+	QcLapse		run = {.lease = late->lease, .kind = QC_LAPSE_GIVEN_BACK, .pid = (uint32) MyProcPid, .was_whole = late->nlocs == late->judge.lapsed.first.nheld};
 	int64		now = qlog_now();
 
 	for (uint32 at = 0; at < late->nlocs;)

@@ -78,7 +78,10 @@ seek_count_scope(const SeekScope *scope)
 		{
 			const QcPartition *partition = QC_AT(qlog_state, QcPartition, QC_AT(qlog_state, QcCursor, flight->cursor)->partition);
 
-			/* The transaction's own purge takes effect before its seek, in whichever order they were called. */
+			/*
+			 * The transaction's own purge takes effect before its seek, in whichever order they
+			 * were called.
+			 */
 			bool		purges = qlog_stage_purges(scope->queue, partition->id);
 
 			if (scope->partition != 0 && partition->id != scope->partition)

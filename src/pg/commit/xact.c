@@ -371,8 +371,9 @@ xact_pre_commit(void)
 	}
 
 	/*
-	 * 2. Complete the work. Purges and seeks wait for the locks on their messages, and the changes of
-	 * groups are checked. Deletes, reschedules and replacements of queues then stage their operations.
+	 * 2. Complete the work. Purges and seeks wait for the locks on their messages, and the changes
+	 * of groups are checked. Deletes, reschedules and replacements of queues then stage their
+	 * operations.
 	 */
 	qlog_gate_check();
 	qlog_pins_await_lockers();
@@ -386,7 +387,10 @@ xact_pre_commit(void)
 	qlog_replace_stage();
 	qlog_admission_stage();
 
-	/* Discard what a drop makes pointless, and claim the dedup ids that the pushes have not claimed. */
+	/*
+	 * Discard what a drop makes pointless, and claim the dedup ids that the pushes have not
+	 * claimed.
+	 */
 	dropped = xact_dropped_queues();
 	xact_supersede_dropped(&dropped);
 	qlog_parts_exclude_purges_before_dedup();
@@ -493,8 +497,8 @@ xact_pre_commit(void)
 	qlog_async_pushes_pre_commit(xid == 0 ? plan : NULL);
 
 	/*
-	 * 10. A queue-only transaction writes the rows of its queues only now, so that its entry is not
-	 * joint.
+	 * 10. A queue-only transaction writes the rows of its queues only now, so that its entry is
+	 * not joint.
 	 */
 	if (xid == 0)
 		qlog_record_commit();

@@ -21,6 +21,7 @@
 #include "core/delivery/rate.h"
 #include "core/delivery/volume.h"
 #include "core/state/group_definition.h"
+#include "core/state/walk.h"
 
 const QcQueue *
 qlog_stat_copy_name(uint64 id, QlogStatName *name)
@@ -97,18 +98,6 @@ stat_copy_group(const QcGroup *group, QlogStatGroup *row)
 		QC_AT(qlog_state, QcQueue, group->queue)->nappending > 0;
 }
 
-/*
- * Find the consumer group of which `row` is a copy, in the queue with this id. Returns NULL if the
- * queue or the group is gone. The caller holds the state lock.
- */
-static const QcGroup *
-stat_find_group(uint64 id, const QlogStatGroup *row)
-{
-	const QcQueue *queue = qc_queue_by_id(qlog_state, id);
-
-	return queue == NULL || queue->state == QC_QUEUE_DEAD ? NULL : qc_group_by_id(qlog_state, queue, row->id);
-}
-
 /* The few candidates of a partial search. They have been chosen for different reasons, so each is dated by itself. */
 typedef struct StatSample
 {
@@ -157,7 +146,7 @@ qlog_stat_oldest(const QlogStatGroup *row, QlogAgeAllowance *allowance)
 	if (row->lag == 0)
 		return PG_INT64_MAX;
 	qlog_lock_state_shared();
-	group = stat_find_group(row->queue, row);
+	group = qc_walk_find_group(qlog_state, row->queue, row->id);
 	sample.n = ages.n = 0;
 	ages.allowance = allowance;
 	if (group != NULL)
@@ -227,7 +216,7 @@ qlog_stat_overdue(uint64 id, const QlogStatGroup *row, bool any_message, QlogAge
 		ages.n = 0;
 		ages.allowance = allowance;
 		qlog_lock_state_shared();
-		group = stat_find_group(id, row);
+		group = qc_walk_find_group(qlog_state, id, row->id);
 		more = group != NULL && qc_overdue_step(qlog_state, group, &walk, &found);
 		if (group != NULL)
 			qlog_ages_note(&ages, any_message ? QLOG_AGE_UNFINISHED : QLOG_AGE_UNDELIVERED, group, &found);
@@ -337,7 +326,7 @@ stat_finish_block(uint64 id, const QlogStatGroup *only, QlogStatPartition *row)
 
 		CHECK_FOR_INTERRUPTS();
 		qlog_lock_state_shared();
-		group = stat_find_group(id, only);
+		group = qc_walk_find_group(qlog_state, id, only->id);
 		partition = qc_resident_by_id(qlog_state, row->id);
 		cursor = group == NULL || partition == NULL ? NULL : qc_cursor_of(qlog_state, partition, group);
 

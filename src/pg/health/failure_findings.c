@@ -11,6 +11,7 @@
 #include "pg/shared/shmem.h"
 
 #include "core/delivery/flight.h"
+#include "core/state/walk.h"
 
 #define RETRYING_MIN	20
 #define BALANCE_MIN		20		/* a start sets the balance to 0, so a few failures must not do */
@@ -49,15 +50,12 @@ failure_take_samples(const QcGroup *group, Retries *retries)
 static void
 failure_copy_retries(uint64 id, const QlogStatGroup *row, Retries *retries)
 {
-	const QcQueue *queue;
-	const QcGroup *group = NULL;
+	const QcGroup *group;
 
 	retries->count = 0;
 	retries->nsamples = 0;
 	qlog_lock_state_shared();
-	queue = qc_queue_by_id(qlog_state, id);
-	if (queue != NULL && queue->state != QC_QUEUE_DEAD)
-		group = qc_group_by_id(qlog_state, queue, row->id);
+	group = qc_walk_find_group(qlog_state, id, row->id);
 
 	/* Dormant messages were postponed, as sleeping jobs are. The other waiting ones have failed. */
 	if (group != NULL && group->failure_balance >= BALANCE_MIN &&

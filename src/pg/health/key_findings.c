@@ -68,7 +68,10 @@ keys_note_flight(Keys *keys, const QcFlight *flight)
 		return cursor->nholding > 0;
 	}
 
-	/* A paused message holds its key wherever it stands. A purge keeps it, and takes a refused one. */
+	/*
+	 * A paused message holds its key wherever it stands. A purge keeps it, and takes a refused
+	 * one.
+	 */
 	if (qc_flight_is_paused(flight))
 		keys->paused++;
 	else if (is_held && flight->of_cursor.next != 0)
@@ -83,7 +86,9 @@ keys_note_flight(Keys *keys, const QcFlight *flight)
 static void
 keys_walk(Keys *keys, uint64 id, const QlogStatGroup *row)
 {
-	for (QcFlightWalk walk = {.queue = id, .group = row->id, .has_ended = !row->has_held_keys}; !walk.has_ended;)
+	QcFlightWalk walk = {.queue = id, .group = row->id, .has_ended = !row->has_held_keys};
+
+	while (!walk.has_ended)
 	{
 		const QcFlight *flight;
 

@@ -11,6 +11,7 @@
 #include "core/delivery/flight.h"
 #include "core/delivery/pop.h"
 #include "core/state/log.h"
+#include "in_one_go.h"
 
 #define SEGMENT		(64u << 20)
 #define RING_BYTES	(8u << 20)

@@ -12,6 +12,7 @@
 #include "core/delivery/purge.h"
 #include "core/delivery/standing.h"
 #include "core/state/range.h"
+#include "in_one_go.h"
 
 #include <inttypes.h>
 #include <stdarg.h>

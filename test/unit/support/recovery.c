@@ -13,6 +13,7 @@
 
 #include "core/checkpoint/rows.h"
 #include "core/delivery/cursor.h"
+#include "in_one_go.h"
 
 #define STATE_BYTES		(4u * 1024 * 1024)
 #define INDEX_BYTES		(1u * 1024 * 1024)

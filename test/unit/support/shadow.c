@@ -16,6 +16,7 @@
 #include "core/delivery/view.h"
 #include "core/space/live.h"
 #include "core/state/clock.h"
+#include "in_one_go.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -9,6 +9,7 @@
 #include "core/delivery/lease.h"
 #include "core/delivery/pop.h"
 #include "core/state/timer.h"
+#include "in_one_go.h"
 
 #include <stdlib.h>
 #include <string.h>
