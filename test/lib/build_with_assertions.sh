@@ -60,6 +60,16 @@ allow_reused_snapshots_during_promotion() {
   [ "$(grep -cF 'Assert(snapshot->takenDuringRecovery ||' "$file")" -eq 1 ]
 }
 
+# After each statement, PostgreSQL searches all memory of the session for overruns, which takes half of a busy server's time.
+# This leaves the search after its 1st, 2nd, 4th, 8th ... statement. Each chunk is still checked when it is freed.
+check_all_memory_less_often() {
+  local file=src/backend/tcop/postgres.c
+  local call='MemoryContextCheck(TopMemoryContext);'
+
+  [ "$(grep -cF "$call" "$file")" -eq 1 ]
+  sed -i "s/$call/{ static uint64 n; n++; if ((n \& (n - 1)) == 0) & }/" "$file"
+}
+
 build() {
   test/lib/deps.sh only gcc make libc6-dev bison flex bzip2 pkg-config debian-archive-keyring libipc-run-perl libperl-dev \
     libicu-dev liblz4-dev libreadline-dev libssl-dev libzstd-dev zlib1g-dev
@@ -73,6 +83,7 @@ build() {
   cd postgresql
   allow_caught_errors_in_deferred_triggers
   allow_reused_snapshots_during_promotion
+  check_all_memory_less_often
   ./configure --quiet --prefix="$prefix" --enable-cassert --enable-tap-tests --with-perl --with-lz4 --with-zstd --with-ssl=openssl \
     --with-system-tzdata=/usr/share/zoneinfo CFLAGS='-O2 -g1'
   make -s -j"$(nproc)" world-bin
