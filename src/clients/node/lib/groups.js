@@ -134,7 +134,8 @@ function toGroupOptions(given) {
   throw new TypeError(
     `a consumer group cannot have ${others.join(', ')}, ` +
       'only retryLimit, rateLimit, ratePeriod, concurrencyLimit; ' +
-      'set the options of the whole queue in a call without group',
+      'set the options of the whole queue in a call without group, ' +
+      "or give the group's runner a retryDelay",
   );
 }
 

@@ -3,7 +3,7 @@
 
 const { push, pushBatch } = require('./producer');
 const { toQueueOptions } = require('./rules/queue_options');
-const { refuseUnknown } = require('./rules/option_names');
+const { refuseUnknown, withOptionsAt } = require('./rules/option_names');
 const { checkCount } = require('./rules/settings');
 const { checkQueue } = require('./steering');
 
@@ -18,12 +18,17 @@ const defineQueue = (given, { payload: parser, options = {}, ...unknown } = {}) 
     queue: name,
     handling: { payload: parser, create: options, ...own, handler },
   });
+  /** @type {Pick<import('..').Queue<any>, 'push' | 'pushBatch'>} */
+  const pushes = {
+    push: (db, payload, pushOptions) => push(db, queue, payload, pushOptions),
+    pushBatch: (db, payloads, pushOptions) => pushBatch(db, queue, payloads, pushOptions),
+  };
   /** @type {import('..').Queue<any>} */
   const queue = {
     name,
     options,
-    push: (db, payload, pushOptions) => push(db, queue, payload, pushOptions),
-    pushBatch: (db, payloads, pushOptions) => pushBatch(db, queue, payloads, pushOptions),
+    push: withOptionsAt(2, pushes.push),
+    pushBatch: withOptionsAt(2, pushes.pushBatch),
     schedule: (schedule) => ({ ...schedule, queue }),
     handler: bind,
     batchHandler(handler, own) {

@@ -215,6 +215,13 @@ runTests({
     await assert.rejects(redrive(db, queue, { ids: null }), /must be an array/);
     await assert.rejects(redrive(db, queue, { ids: undefined }), /omit it/);
     await assert.rejects(redrive(db, queue, { id }), /unknown options: id/);
+    const byName = /takes its options by name, in one object as argument/;
+    await assert.rejects(redrive(db, queue, []), byName);
+    await assert.rejects(redrive(db, queue, undefined, { group: 'billing' }), byName);
+    await assert.rejects(deadLetters(db, queue, 10), byName);
+    await assert.rejects(jobCancel(db, queue, id, {}, 'billing'), byName);
+    await assert.rejects(push(db, queue, 1, new Date()), byName);
+    await assert.rejects(defineQueue(queue).push(db, 1, 5000), byName);
     await assert.rejects(jobReschedule(db, queue, id, {}), /either/);
     await assert.rejects(jobReschedule(db, queue, id, { at: new Date(), delay: '1 s' }), /either/);
     assert.throws(() => new Runner({}, { q: { handler: ignore, create: 'yes' } }), /an object/);

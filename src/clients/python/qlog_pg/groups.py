@@ -167,7 +167,8 @@ def _check_options(options: Mapping[str, QueueOption]) -> None:
     if others:
         raise TypeError(
             f"a consumer group cannot have {', '.join(others)}, only {', '.join(_GROUP_OPTIONS)}; "
-            "set the options of the whole queue in a call without group"
+            "set the options of the whole queue in a call without group, "
+            "or give the group's runner a retry_delay"
         )
 
 

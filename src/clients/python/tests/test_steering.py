@@ -210,6 +210,8 @@ def test_mistakes():
         Runner("", [Queue(queue).handler(print)] * 2)
     with pytest.raises(TypeError, match="must be a dict"):
         Runner("", [Handler(print)])
+    with pytest.raises(TypeError, match="must be a connection string, not a Connection"):
+        Runner(_db, {queue: print})
     with pytest.raises(psycopg.Error, match="retry_limt"):
         Runner("", {queue: Handler(print, create={"retry_limt": 1})}).run()
 

@@ -35,4 +35,26 @@ function refuseUnknown(unknown) {
   if (names.length > 0) throw new TypeError(`unknown options: ${names.join(', ')}`);
 }
 
-module.exports = { checkNames, refuseUnknown };
+/**
+ * Returns a public function that refuses a bare value in the place of its options, and arguments
+ * behind them. Both would be ignored, so that redrive(db, queue, []) would take all dead letters.
+ * @template {(...args: any[]) => Promise<unknown>} F
+ * @param {number} place The index of the options among the arguments.
+ * @param {F} call
+ * @returns {F}
+ */
+function withOptionsAt(place, call) {
+  /** @param {unknown[]} args */
+  const checked = (...args) => {
+    const options = args[place];
+    const isBare =
+      ['number', 'bigint', 'boolean'].includes(typeof options) ||
+      [Array, Set, Date].some((type) => options instanceof type);
+    if (!isBare && args.slice(place + 1).every((arg) => arg === undefined)) return call(...args);
+    const advice = `takes its options by name, in one object as argument ${place + 1}`;
+    return Promise.reject(new TypeError(`${call.name} ${advice}`));
+  };
+  return /** @type {F} */ (checked);
+}
+
+module.exports = { checkNames, refuseUnknown, withOptionsAt };
