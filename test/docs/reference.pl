@@ -125,7 +125,7 @@ sub signature
 
 	s/\bqlog_(json|interval)\b/$1/, s/\bqlog_key\b/text/ foreach @arguments;
 	$_ .= ' DEFAULT NULL' foreach grep { !/ DEFAULT / } @arguments[ $plain .. $#arguments ];
-	s/ DEFAULT .*'qlog\.omitted'.*/ DEFAULT all/ foreach @arguments;
+	s/ DEFAULT .*'(?:qlog\.omitted'|\{ffffffff).*/ DEFAULT all/ foreach @arguments;
 	$arguments[0] = "'queue'" if @arguments && $arguments[0] eq 'queue text';
 
 	my $required = join ', ', grep { !/ DEFAULT / } @arguments;
