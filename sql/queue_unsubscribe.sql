@@ -57,10 +57,12 @@ SELECT pg_sleep(0.01);
 SELECT queue_unsubscribe('shared', 'search');
 SELECT payload FROM queue_pop('shared', 9, 'billing');
 
--- With auto_subscribe, groups come and go.
-SELECT queue_create('cache', '{"auto_subscribe": true}');
+-- With auto_subscribe, named groups come and go. The default group keeps its backlog.
+SELECT queue_create('cache', '{"auto_subscribe": true}'), queue_subscribe('cache', 'host 1');
 SELECT count(queue_push('cache', '1'));
-SELECT queue_unsubscribe('cache', '');
+SELECT queue_unsubscribe('cache', 'host 1');
+SELECT queue_subscribe('cache', 'billing'), queue_unsubscribe('cache', '');
+SELECT consumer_group, payload FROM qlog_messages WHERE queue = 'cache';
 
 -- No pop and no wait creates a group, even for the owner. Both starts of the hint work.
 SELECT count(queue_push('finished', '3'));

@@ -82,6 +82,7 @@ qlog_group_drop(QlogName queue, QlogName name, bool force)
 	QlogLockedGroup group;
 	QlogGroupChange *change;
 	bool		comes_and_goes;
+	bool		must_be_finished;
 	uint64		arrivals;
 
 	qlog_locked_group(queue, name, &group);
@@ -93,14 +94,17 @@ qlog_group_drop(QlogName queue, QlogName name, bool force)
 	}
 	comes_and_goes = group.queue.options.value[QC_OPT_AUTO_SUBSCRIBE] != 0;
 
+	/* The default group is not short-lived, and has the backlog of a queue that nobody has read yet. */
+	must_be_finished = !force && (!comes_and_goes || name.len == 0);
+
 	/* This is read first, so that COMMIT notices each message that the scan can miss. */
 	arrivals = qlog_dropped_group_arrivals(group.queue.id);
-	if (!force && !comes_and_goes)
+	if (must_be_finished)
 		drop_check_finished(&group);
 	if (comes_and_goes && group.found == QLOG_GROUP_THERE)
 		drop_warn_of_consumers(&group);
 	change = drop_stage(&group);
-	change->must_be_idle = !force && !comes_and_goes && group.found == QLOG_GROUP_THERE;
+	change->must_be_idle = must_be_finished && group.found == QLOG_GROUP_THERE;
 	change->arrivals = arrivals;
 	qlog_tasks_drop_group(queue, name);
 	qlog_audit_unsubscribe(group.queue.id, name);
