@@ -12,6 +12,7 @@
 
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
+#include "pg/catalog/back_off_end.h"
 #include "pg/files/backup.h"
 #include "pg/files/open_files.h"
 #include "pg/jobs/member_acks.h"
@@ -76,6 +77,7 @@ events_with_queues(XactEvent event)
 	if (event == XACT_EVENT_COMMIT)
 		qlog_calls_show_change();
 	qlog_xact_event(event);
+	qlog_back_off_end_event(event);
 	qlog_tasks_due_event(event);
 	if (event == XACT_EVENT_COMMIT)
 		QLOG_STOP("before-invalidations");
@@ -163,6 +165,7 @@ events_on_subxact(SubXactEvent event, SubTransactionId mine, SubTransactionId pa
 	{
 		qlog_trace_roll_back(mine);
 		qlog_audit_roll_back(mine);
+		qlog_back_off_end_roll_back(mine);
 		qlog_stage_subabort(GetCurrentTransactionNestLevel());
 		qlog_dedup_subabort();
 	}

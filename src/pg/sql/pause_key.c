@@ -11,6 +11,7 @@
 #include "miscadmin.h"
 
 #include "pg/catalog/alter.h"
+#include "pg/catalog/back_off_end.h"
 #include "pg/catalog/longer_form.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/record.h"
@@ -249,7 +250,7 @@ key_hurry_refused(const QlogListed *listed)
 	return n;
 }
 
-/* Any change of a queue ends the pauses of its groups, so the definition is staged as it is. */
+/* The definition is staged as it is, so that the transaction counts as one that changes the queue. */
 Datum
 queue_end_back_off(PG_FUNCTION_ARGS)
 {
@@ -268,5 +269,6 @@ queue_end_back_off(PG_FUNCTION_ARGS)
 	if (!queue.own && qlog_list_get(queue.id, listed))
 		n = key_hurry_refused(listed);
 	qlog_alter_stage(&queue, name);
+	qlog_back_off_end_stage(queue.id, NULL);
 	PG_RETURN_INT64(n);
 }

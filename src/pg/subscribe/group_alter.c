@@ -11,6 +11,7 @@
 #include "utils/json.h"
 
 #include "pg/catalog/acl.h"
+#include "pg/catalog/back_off_end.h"
 #include "pg/catalog/group_definition.h"
 #include "pg/catalog/longer_form.h"
 #include "pg/catalog/options.h"
@@ -110,6 +111,8 @@ alter_pause_group(FunctionCallInfo fcinfo, bool pause)
 	definition = alter_begin(fcinfo, &group);
 	definition->is_paused = pause;
 	alter_stage(&group, definition);
+	if (!pause)
+		qlog_back_off_end_stage(group.queue.id, &group.name);
 }
 
 Datum

@@ -21,7 +21,7 @@ $node->sql(q{
 	select queue_create('calls'), queue_grant('calls', 'manager', 'manage'), queue_grant('calls', 'popper', 'pop');
 	select count(queue_push('calls', to_json(n))) from generate_series(1, 20) n});
 
-# Setting a handler changes the queue, which would end a pause.
+# The lease keeps the handler from the batch.
 my $lease = $node->sql(q{select min(lease_id) from queue_pop('calls', 20, lease => '1 h')});
 $node->sql(q{select handler_set('calls', 'note')});
 is($node->sql("select queue_back_off($lease, null, '1 h', 'HTTP 503')"), 20, 'a batch is refused');
