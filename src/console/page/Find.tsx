@@ -1,7 +1,7 @@
 // The search for one job.
 import { Button, Stack, Text, TextInput } from '@mantine/core';
 import { useState } from 'react';
-import type { ReactElement } from 'react';
+import type { ReactElement, ReactNode } from 'react';
 import { PAGE_ROWS, UUID } from '../common/answers';
 import { useRead, useRefresh } from './api';
 import { FlowOf } from './Flows';
@@ -10,16 +10,26 @@ import { Empty, Excerpt, Grid, HitBadge, Loaded, Name, Panel } from './parts';
 import { useParams, useTitle } from './routes';
 import { WaysToFind } from './Search';
 
+function NoJob({ flow }: { flow?: string }): ReactNode {
+  const advice = (
+    <Empty>
+      No job was found. A finished one is found only by its id, and only if it has an outcome or its queue has consumed_retention.
+      You can also search for it by its payload.
+    </Empty>
+  );
+  return flow === undefined ? advice : <UnlessFlow id={flow}>{advice}</UnlessFlow>;
+}
+
+function UnlessFlow({ id, children }: { id: string; children: ReactNode }): ReactNode {
+  const { data: flows, isPending } = useRead('flow-list', { id });
+  return !isPending && !flows?.length && children;
+}
+
 function Hits({ text, queue }: { text: string; queue?: string }): ReactElement {
   return (
     <Loaded read={useRead('find', { text, queue, all: '1' })}>{({ hits, closed }) => (
       <>
-        {hits.length === 0 ? (
-          <Empty>
-            No job was found. A finished one is found only by its id, and only if it has an outcome or its queue has consumed_retention.
-            You can also search for it by its payload.
-          </Empty>
-        ) : (
+        {hits.length === 0 ? <NoJob flow={UUID.test(text.trim()) ? text.trim() : undefined} /> : (
           <Grid rows={hits.slice(0, PAGE_ROWS)} columns={[
             { title: 'State', cell: ({ state }) => <HitBadge state={state} /> },
             { title: 'Queue', cell: (row) => <Name name={row.queue} /> },

@@ -1,13 +1,14 @@
 // What surrounds every view: the header, and the notice of a general problem.
-import { Badge, Button, Group, PasswordInput, Stack, Text, UnstyledButton } from '@mantine/core';
+import { Alert, Badge, Button, Group, PasswordInput, Stack, Text, UnstyledButton } from '@mantine/core';
 import { useForceUpdate, useHotkeys, useInterval, useTimeout, useWindowEvent } from '@mantine/hooks';
 import { useIsFetching, useQueryClient } from '@tanstack/react-query';
 import { useEffect, useRef, useState } from 'react';
 import type { ReactElement, ReactNode } from 'react';
 import { Link, useLocation } from 'wouter';
+import type { Status } from '../common/answers';
 import { keepToken, overdueSince, takeTokenFromAddress, useGeneralFailure, useRead, useRefresh } from './api';
-import { duration } from './format';
-import { Name, ProblemNote, Tick } from './parts';
+import { duration, local } from './format';
+import { Name, ProblemNote, Tick, Time } from './parts';
 import { to } from './routes';
 
 const READ_ONLY = { switch: 'read-only', standby: 'standby', transactions: 'read-only' };
@@ -21,12 +22,28 @@ const TABS: Record<string, ReactNode> = {
   [to('server')]: 'Server',
 };
 
+const BEHIND = {
+  disconnected: 'No WAL streams to this standby',
+  paused: 'The replay of WAL is paused on this standby',
+  delayed: 'This standby replays WAL with a delay',
+};
+
+function Behind({ of: { cause, as_of } }: { of: NonNullable<Status['behind']> }): ReactElement {
+  return (
+    <Alert color="yellow" role="note" title={BEHIND[cause]}>
+      {as_of === null ? 'It is not known how old its figures are.'
+        : <>Its figures may be as old as the last transaction that it has replayed, which committed <b><Time at={as_of} /></b>, at {local(as_of)}.</>}
+    </Alert>
+  );
+}
+
 /** It is drawn again each second, and whenever a read begins or ends. */
-function Freshness({ offline, refreshed }: { offline: boolean; refreshed: boolean }): ReactElement {
+function Freshness({ offline, behind, refreshed }: { offline: boolean; behind: boolean; refreshed: boolean }): ReactElement {
   const since = overdueSince(useQueryClient());
   useIsFetching();
   useInterval(useForceUpdate(), 1000, { autoInvoke: true });
   if (offline) return <><i className="off" /><span className="wide">Offline</span></>;
+  if (behind) return <><i className="old" /><span>Behind</span></>;
   if (refreshed && since === undefined) return <><i /><span>Refreshed</span></>;
   return since === undefined ? <><i /><span className="wide">Live</span></> : <><i className="old" /><span>{duration((Date.now() - since) / 1000)} old</span></>;
 }
@@ -94,11 +111,12 @@ export function Frame({ children }: { children: ReactNode }): ReactElement {
         {status && <Text size="sm" c="dimmed" className="clipped"><span className="wide"><Name name={status.role} /> in </span><b><Name name={status.database} /></b></Text>}
         {status?.read_only && <Badge color="gray">{READ_ONLY[status.read_only]}</Badge>}
         <UnstyledButton className="refresh" onClick={() => void refreshNow()} aria-label="Refresh now" title="Figures refresh by themselves. Click to refresh now.">
-          <Freshness offline={failure !== undefined} refreshed={refreshed} />
+          <Freshness offline={failure !== undefined} behind={status?.behind !== undefined} refreshed={refreshed} />
         </UnstyledButton>
       </header>
       <Stack component="main" ref={main} tabIndex={-1}>
         {failure && <ProblemNote problem={failure.problem}>{failure.problem.kind === 'token' && <TokenForm />}</ProblemNote>}
+        {status?.behind && <Tick value={tick}><Behind of={status.behind} /></Tick>}
         {status?.citus && <Text size="sm" c="dimmed">This console shows one node of a Citus cluster. Other nodes may have queues of their own.</Text>}
         <div className={failure && 'stale'}><Tick value={tick}>{children}</Tick></div>
       </Stack>

@@ -68,6 +68,12 @@ function Reasons({ filter: { queue, group, reason: chosen }, hasGroups }: { filt
   );
 }
 
+function PauseOrResume({ queue, filter: { state, group }, partition }: { queue: Queue; filter: Filter; partition: string }): ReactElement {
+  const holders = useRead('messages', { queue: queue.queue, state: 'paused', key: partition, group }).data?.rows ?? [];
+  const isPaused = holders.length > 0 && new Set(holders.map((row) => row.consumer_group)).size >= (group === undefined ? queue.groups.length : 1);
+  return <KeyButton kind={state === 'paused' || isPaused ? 'resume' : 'pause'} queue={queue} partition={partition} group={group} />;
+}
+
 function Filters({ queue, filter }: { queue: Queue; filter: Filter }): ReactElement {
   const [, change] = useParams();
   const refresh = useRefresh();
@@ -96,13 +102,13 @@ function Filters({ queue, filter }: { queue: Queue; filter: Filter }): ReactElem
       {queue.may.read && field('text', 'Payload contains', { 'data-search': true, 'className': 'longer' })}
       {field('key', 'Key')}
       {field('id', badId ? 'Id, which is a UUID' : 'Id', { error: badId })}
-      {queue.groups.length > 1 && filter.state !== 'delayed' && (
+      {(queue.groups.length > 1 || filter.group !== undefined) && (
         <NativeSelect size="xs" label="Group" value={filter.group === undefined ? 'all' : `=${filter.group}`}
           data={[{ label: 'All groups', value: 'all' }, ...queue.groups.map(({ consumer_group: name }) => ({ label: name || 'default', value: `=${name}` }))]}
           onChange={({ target: { value } }) => change({ group: value === 'all' ? undefined : value.slice(1), ...FIRST_PAGE })} />
       )}
       <Button type="submit" variant="default" size="xs">Filter</Button>
-      {filter.key && <KeyButton kind={filter.state === 'paused' ? 'resume' : 'pause'} queue={queue} partition={filter.key} group={filter.group} />}
+      {filter.key && <PauseOrResume queue={queue} filter={filter} partition={filter.key} />}
       {(filter.key === '' || filter.reason !== undefined) && (
         <Group gap="xs" w="100%">{filter.key === '' && pill('Without a key', 'key')}{filter.reason !== undefined && pill(`Reason: ${filter.reason}`, 'reason')}</Group>
       )}

@@ -89,7 +89,7 @@ function Keys({ queue: details }: { queue: Queue }): ReactElement {
               { title: 'Last push', is: ['number'], cell: (row) => <Time at={row.last_push} /> },
               details.may.manage && {
                 title: 'Action', head: <VisuallyHidden>Action</VisuallyHidden>, is: ['number'],
-                cell: (row) => row.partition && row.waiting > 0 && <KeyButton kind="pause" queue={details} partition={row.partition} />,
+                cell: (row) => row.partition && row.waiting > 0 && <KeyButton kind={row.is_paused ? 'resume' : 'pause'} queue={details} partition={row.partition} />,
               },
             ]} />
           )}

@@ -80,6 +80,11 @@ function Hits({ hits, named }: { hits: KeptHit[]; named: boolean }): ReactElemen
   );
 }
 
+function noMatch(read: number, { unreadable, damaged }: KeptSearch['queues']): string {
+  if (unreadable + damaged === 0) return 'No kept message has this text.';
+  return read === 0 ? 'The search has read no message.' : 'No message that the search has read has this text.';
+}
+
 function Results({ wanted }: { wanted: Wanted }): ReactElement {
   const client = useQueryClient();
   const { data, error, isFetching, hasNextPage, fetchNextPage } = useInfiniteQuery<KeptSearch, Failure>({
@@ -142,7 +147,7 @@ function Results({ wanted }: { wanted: Wanted }): ReactElement {
       {!isBusy && !last && !error && <Empty>The search was stopped.</Empty>}
       {hits.length > 0 && <Hits hits={hits} named={wanted.queue === undefined} />}
       {!isBusy && last && hits.length === 0 &&
-        <Empty>{hasNextPage ? 'No match so far.' : 'No kept message has this text.'}</Empty>}
+        <Empty>{hasNextPage ? 'No match so far.' : noMatch(searched, last.queues)}</Empty>}
       {last && <LeftOut queues={last.queues} queue={wanted.queue} />}
     </div>
   );

@@ -58,12 +58,14 @@ function Limits({ limits }: Pick<Resources, 'limits'>): ReactElement {
   );
 }
 
-function Replication({ standbys, follower }: Pick<Resources, 'standbys' | 'follower'>): ReactElement {
+function Replication({ standbys, follower, behind }: Pick<Resources, 'standbys' | 'follower'> & Pick<Status, 'behind'>): ReactElement {
   return (
     <Panel title="Replication">
       {follower && (
         <Text size="sm" className="prose">
-          This standby is <b>{follower.state}</b>. Its queues are {bytes(follower.lag_bytes ?? 0)} and {duration(follower.lag ?? 0)} behind its WAL.
+          This standby is <b>{behind && follower.state === 'following' ? behind.cause : follower.state}</b>.
+          Its queues are {bytes(follower.lag_bytes ?? 0)} and {duration(follower.lag ?? 0)} behind the WAL that it has replayed.
+          {behind && ' It cannot tell how far the primary is ahead.'}
           {' '}<span className="alarming">{follower.error}</span>
         </Text>
       )}
@@ -114,7 +116,7 @@ function Monitored({ status }: { status: Status }): ReactElement {
       <Loaded read={history} height={270}>{(samples) => (
         <SimpleGrid cols={{ base: 1, md: 3 }}>{CHARTS.map((chart) => <Plot key={chart.title} chart={chart} samples={samples} />)}</SimpleGrid>
       )}</Loaded>
-      {resources.data && <Replication {...resources.data} />}
+      {resources.data && <Replication {...resources.data} behind={status.behind} />}
       <Loaded read={duties} height={200}>{({ workers }) => <Workers workers={workers} />}</Loaded>
     </>
   );

@@ -3,7 +3,7 @@ import { Badge, Button, Flex, Stack, Text, TextInput, Title, VisuallyHidden } fr
 import type { ReactElement, ReactNode } from 'react';
 import type { Checked, Handler, JudgedHandler, JudgedSchedule, Reads, RunnerSchedules as OfRunners, Schedule, Tick, Verdict } from '../common/answers';
 import { ActionDialog, useDialog } from './ActionDialog';
-import { useRead } from './api';
+import { useIsStandby, useRead } from './api';
 import type { Read } from './api';
 import { Findings, useHealth } from './Findings';
 import { count, partOf } from './format';
@@ -82,16 +82,18 @@ function troubleOf({ held, is_failing, done, failures, last_error }: JudgedHandl
 }
 
 function Handlers({ rows, named }: { rows: JudgedHandler[]; named: boolean }): ReactElement {
+  const isStandby = useIsStandby();
   if (rows.length === 0) return <Pages name="handlers" />;
+  const counts = isStandby ? 'Only the primary has their counts.' : "The counts begin with the server's start.";
   return (
-    <Panel title="Handlers" note={`${partOf(rows.length, rows[0]?.total ?? 0, 'handler')}. The counts begin with the server's start.`}>
+    <Panel title="Handlers" note={`${partOf(rows.length, rows[0]?.total ?? 0, 'handler')}. ${counts}`}>
       <Grid rows={rows} keyOf={(row) => JSON.stringify([row.queue, row.consumer_group])} columns={[
         { title: 'Handler', is: ['filling'], cell: (row) => (
           <Summary of={row} badge={<HandlerBadge of={row} />} named={named} name={row.consumer_group} what={row.function} why={troubleOf(row)} />
         ) },
-        { title: 'Workers', is: ['number', 'wide'], cell: (row) => `${row.running} of ${row.workers}` },
-        { title: 'Done', is: ['number'], cell: (row) => <Count n={row.done} /> },
-        { title: 'Failed', is: ['number'], cell: (row) => <Count n={row.failed} alarming /> },
+        { title: 'Workers', is: ['number', 'wide'], cell: (row) => `${count(isStandby ? null : row.running)} of ${row.workers}` },
+        { title: 'Done', is: ['number'], cell: (row) => <Count n={isStandby ? null : row.done} /> },
+        { title: 'Failed', is: ['number'], cell: (row) => <Count n={isStandby ? null : row.failed} alarming /> },
       ]} />
       <Pages name="handlers" total={rows[0]?.total} />
     </Panel>
@@ -132,7 +134,7 @@ function Schedules({ rows, named }: { rows: Checked<JudgedSchedule>[]; named: bo
         { title: 'Missed', is: ['number', 'wide'], cell: (row) => <Count n={row.missed} alarming /> },
         rows.some((row) => row.may_change) && { title: 'Actions', is: ['number'], cell: (row) => row.may_change && (
           <Flex gap={6} justify="flex-end" direction={{ base: 'column', sm: 'row' }}>
-            <ScheduleButton kind="run-schedule" of={row} />
+            {row.may_run && <ScheduleButton kind="run-schedule" of={row} />}
             <ScheduleButton kind={row.paused ? 'resume-schedule' : 'pause-schedule'} of={row} />
           </Flex>
         ) },

@@ -65,6 +65,13 @@ function groupsOf({ filter: { state, group }, picked }: Target): (string | null)
   return picked?.map((row) => row.group) ?? (group === undefined ? undefined : [group]);
 }
 
+function amongGroups({ state, group }: Filter): string {
+  if (state !== 'delayed') return ' A message counts once for each group, and the groups in which it does not match keep it as it is.';
+  return group === undefined
+    ? ' This holds for each group in which the message is delayed. If only some groups have postponed it, the others keep it as it is.'
+    : ' A job that was postponed changes only in the chosen group. A message that was pushed with a delay changes for all groups.';
+}
+
 function ChangeDialog({ kind, queue, target, onDone }: { kind: Change; queue: Queue; target: Target; onDone?: () => void }): ReactElement {
   const { state } = target.filter;
   const { title, verb, past, will } = wordsOf(kind, state);
@@ -88,9 +95,7 @@ function ChangeDialog({ kind, queue, target, onDone }: { kind: Change; queue: Qu
           <b>{plural(n, `${state} message`)}</b> of <Name name={queue.queue} />{' '}
           {kind === 'reschedule' && at.getTime() < Date.now() ? 'will be due at once, because that time has passed.' : will}{woken}{paused}
           {state === 'leased' && ' A consumer may still be working on a leased message.'}
-          {queue.groups.length > 1 && (state === 'delayed'
-            ? ' This holds for each group in which the message is delayed. If only some groups have postponed it, the others keep it as it is.'
-            : ' A message counts once for each group, and the groups in which it does not match keep it as it is.')}
+          {queue.groups.length > 1 && amongGroups(target.filter)}
           {kind === 'reject' && state === 'delayed' && ' The action is refused if a message was pushed with a delay, and is not due yet.'}
           {state === 'paused' && ' That ends the pause of the key, whose later messages then run.'}
           {!target.picked && (

@@ -101,8 +101,8 @@ export function Name({ name, empty = 'default' }: { name: string | null; empty?:
   return name ? <bdi className="name">{name}</bdi> : <span className="faint">{name === null ? '–' : empty}</span>;
 }
 
-export function Count({ n, alarming }: { n: number; alarming?: boolean }): ReactElement {
-  return <span className={n === 0 ? 'faint' : alarming ? 'alarming' : undefined}>{count(n)}</span>;
+export function Count({ n, alarming }: { n: number | null; alarming?: boolean }): ReactElement {
+  return <span className={!n ? 'faint' : alarming ? 'alarming' : undefined}>{count(n)}</span>;
 }
 
 /** Changes every few seconds, so that ages move on although their data stays the same. */

@@ -3,7 +3,8 @@ import type { Job } from '../common/answers';
 import type { Action, Payload } from '../common/requests';
 import { moreThanCounted } from './counted';
 import type { Transaction } from './database';
-import { flowsAmong, HEADERS_ANEW } from './members';
+import { flowsAmong, HEADERS_ANEW, HIDDEN_FLOW_HINT } from './members';
+import { mayRead } from './messages';
 import { countLater, rulesOf } from './order';
 import { Trouble } from './problem';
 import { Sql, sql } from './sql';
@@ -44,7 +45,17 @@ FROM (SELECT *, array_agg(consumer_group) OVER () AS groups,
 
 export async function refuseHarmfulCorrection(tx: Transaction, action: Correction): Promise<void> {
   const copies = failedCopies(action);
-  if ((await flowsAmong(tx, copies)).some((flow) => flow.on_failure !== null)) {
+  if (!await mayRead(tx, action.queue)) {
+    throw new Trouble({ kind: 'privilege', title: 'This role lacks a privilege', detail: 'A correction keeps the headers and the dedup id, which only the privilege pop shows.' });
+  }
+  const flows = await flowsAmong(tx, copies);
+  if (flows.some((flow) => flow.on_failure === null)) {
+    throw new Trouble({
+      kind: 'failed', title: 'A member of a flow that this role does not see cannot be corrected',
+      detail: 'Unless that flow has expired, it would count this job as lost, and might then delete its other members.', hint: HIDDEN_FLOW_HINT,
+    });
+  }
+  if (flows.length > 0) {
     throw new Trouble({
       kind: 'failed', title: 'A member of an open flow cannot be corrected', detail: 'The corrected message would be a new job, and the flow would count this one as lost.',
       hint: 'Remove the cause of the failure and run this job as it is, or correct it after the flow has ended.',
@@ -57,6 +68,20 @@ export async function refuseHarmfulCorrection(tx: Transaction, action: Correctio
       hint: 'If they may go first, make this message a dead letter, and correct that.',
     });
   }
+}
+
+/** The push would fail as a duplicate. This says so before the user edits the payload. */
+export async function refuseTakenDedupId(tx: Transaction, { queue, id }: Correction): Promise<void> {
+  const [copy] = await tx.rows<{ name: string; state: string }>(sql`
+    SELECT consumer_group AS name, state FROM ${tx.qlog}.qlog_messages
+    WHERE queue = ${queue} AND message_id = ${id} AND dedup_id IS NOT NULL AND state NOT IN ('retrying', 'dead')
+      AND EXISTS (SELECT FROM ${tx.qlog}.qlog_messages WHERE queue = ${queue} AND message_id = ${id} AND state IN ('retrying', 'dead'))
+      AND EXISTS (SELECT FROM ${tx.qlog}.qlog_queues WHERE queue = ${queue} AND options->>'dedup_window' IS DISTINCT FROM '0 s') LIMIT 1`);
+  if (!copy) return;
+  throw new Trouble({
+    kind: 'failed', title: 'The dedup id is taken', detail: `The job is still ${copy.state} in the group "${copy.name || 'default'}".`,
+    hint: 'Correct it once that group has finished it or has failed too, or delete it there.',
+  });
 }
 
 /** A push reaches every group, and qlog cannot delete it for only some of them before it has committed. So the user must have agreed to each. */

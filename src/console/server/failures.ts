@@ -4,7 +4,7 @@ import type { FailedJob, FailedJobs, FailureGroup, Failures, Job, Preview, Queue
 import type { Action, OfFailedJobs, Order } from '../common/requests';
 import { changedMeanwhile, KEPT_MS, withProgress } from './counted';
 import type { Transaction } from './database';
-import { masked } from './messages';
+import { firstLine, masked, unindented } from './messages';
 import { joined, paged, Sql, sql } from './sql';
 import { countJobs, deleteOlderLetters } from './twins';
 
@@ -24,12 +24,12 @@ const IN_MEMORY = { letters: 50_000, bytes: 32 << 20, limit: '256MB' };
 
 /** The lines after the first are a stack, which differs between the types of job that one outage has hit. */
 function errorOf(reason: Sql): Sql {
-  return sql`left(${masked(sql`split_part(${reason}, chr(10), 1)`)}, ${new Sql([String(ERROR_CHARACTERS)])})`;
+  return sql`left(${masked(firstLine(reason))}, ${new Sql([String(ERROR_CHARACTERS)])})`;
 }
 
 /** The beginning of the error spares most letters the costly pattern. */
 function hasError(reason: Sql, error: string): Sql {
-  return sql`starts_with(${reason}, ${error.replace(/#.*/s, '')})\n  AND ${errorOf(reason)} = ${error}`;
+  return sql`starts_with(${unindented(reason)}, ${error.replace(/#.*/s, '')})\n  AND ${errorOf(reason)} = ${error}`;
 }
 
 function lettersSince({ qlog }: Transaction, since: string | undefined): Sql {
@@ -40,7 +40,7 @@ function lettersSince({ qlog }: Transaction, since: string | undefined): Sql {
 function mayContain(text: string): Sql {
   const within = (error: Sql): Sql => sql`strpos(lower(${error}), lower(${text})) > 0`;
   const asShown = text.includes('#') ? sql` OR ${within(errorOf(sql`reason`))}` : sql``;
-  return sql`(reason IS NULL OR ${within(sql`split_part(reason, chr(10), 1)`)}${asShown})`;
+  return sql`(reason IS NULL OR ${within(firstLine(sql`reason`))}${asShown})`;
 }
 
 /** The errors that the role may not read form one group, whose error is null. It comes first, so no limit hides it. `text` is a part of the error. */
@@ -85,7 +85,7 @@ export async function failedJobs(tx: Transaction, { since, error, queue, skip }:
   return {
     queues: await tx.rows<QueueOfFailure>(countByQueue(tx, since, error)),
     newest: await tx.rows<FailedJob>(sql`
-      SELECT queue, consumer_group, message_id, died_at, left(split_part(reason, chr(10), 1), 300) AS error,
+      SELECT queue, consumer_group, message_id, died_at, left(${firstLine(sql`reason`)}, 300) AS error,
         left(payload::text, 300) AS excerpt
       FROM ${lettersSince(tx, since)} AND ${hasError(sql`reason`, error)}
         ${queue === undefined ? sql`` : sql`AND queue = ${queue}`}

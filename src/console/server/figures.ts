@@ -5,7 +5,7 @@ import type { Transaction } from './database';
 import { looksIn } from './messages';
 import { Trouble } from './problem';
 import { paged, sql } from './sql';
-import { namedLeases } from './work';
+import { hasLiveHolder, namedLeases } from './work';
 import type { Sql } from './sql';
 
 const RATE_WINDOW_MS = 15_000;
@@ -101,9 +101,10 @@ export async function health(tx: Transaction, name?: string, whole?: string): Pr
     groups AS (SELECT queue, consumer_group, lag, ready, leased, waiters, watched_since, last_poll FROM ${qlog}.qlog_stat_consumer_groups
       WHERE ${ofQueue} AND NOT EXISTS (SELECT FROM found WHERE finding = 'server_down'))
     SELECT f.* FROM (TABLE found UNION ALL
-      SELECT 'warning', 'no_worker', queue, consumer_group, format('No worker asks for its messages, of which %s ready.', ready || CASE ready WHEN 1 THEN ' is' ELSE ' are' END),
+      SELECT 'warning', 'no_worker', queue, consumer_group, format('No worker asks for its messages, of which %s ready.%s', ready || CASE ready WHEN 1 THEN ' is' ELSE ' are' END,
+          CASE WHEN leased > 0 THEN ' The sessions that took its leases have ended.' END),
         'Start a worker, or check the names of its queue and group.'
-      FROM groups WHERE ready > 0 AND waiters + leased = 0 AND watched_since IS NOT NULL AND coalesce(last_poll < now() - interval '30 s', true)
+      FROM groups WHERE ready > 0 AND waiters = 0 AND watched_since IS NOT NULL AND coalesce(last_poll < now() - interval '30 s', true) AND NOT ${hasLiveHolder(tx)}
         AND (queue, consumer_group) NOT IN (SELECT queue, consumer_group FROM found
           WHERE finding IN ('no_consumer', 'handler_held')) ${heldFlows(tx)}) AS f
     LEFT JOIN groups USING (queue, consumer_group) WHERE ${ofQueue}
@@ -123,11 +124,21 @@ export async function health(tx: Transaction, name?: string, whole?: string): Pr
   return { kinds: [...kinds.values()], queues: [...worst.values()] };
 }
 
+/** Those of the keys that are paused in every group. */
+async function pausedAmong(tx: Transaction, name: string, partitions: string[]): Promise<string[]> {
+  const rows = await tx.unlessDenied(() => tx.rows<{ partition: string }>(sql`
+    SELECT partition FROM ${tx.qlog}.qlog_messages WHERE queue = ${name} AND state = 'paused' AND partition = ANY (${partitions}::text[]) GROUP BY partition
+    HAVING count(DISTINCT consumer_group) = (SELECT count(*) FROM ${tx.qlog}.qlog_stat_consumer_groups WHERE queue = ${name})`));
+  return rows?.map((row) => row.partition) ?? [];
+}
+
 export async function keys(tx: Transaction, name: string, skipBusiest?: string, skipBlocked?: string): Promise<Keys> {
+  const busiest = await tx.rows<Omit<Keys['busiest'][number], 'is_paused'>>(sql`
+    SELECT partition, ready + blocked AS waiting, last_push, count(*) OVER () AS total FROM ${tx.qlog}.qlog_stat_partitions
+    WHERE queue = ${name} AND next_position > 0 ORDER BY waiting DESC, last_push DESC NULLS LAST, partition ${paged(SHORT_PAGE_ROWS, skipBusiest)}`);
+  const paused = await pausedAmong(tx, name, busiest.map((row) => row.partition).filter(Boolean));
   return {
-    busiest: await tx.rows(sql`
-      SELECT partition, ready + blocked AS waiting, last_push, count(*) OVER () AS total FROM ${tx.qlog}.qlog_stat_partitions
-      WHERE queue = ${name} AND next_position > 0 ORDER BY waiting DESC, last_push DESC NULLS LAST, partition ${paged(SHORT_PAGE_ROWS, skipBusiest)}`),
+    busiest: busiest.map((row) => ({ ...row, is_paused: paused.includes(row.partition) })),
     blocked: await tx.rows(sql`
       SELECT partition, consumer_group, reason, messages, blocked_until, count(*) OVER () AS total FROM ${tx.qlog}.qlog_blocked_partitions
       WHERE queue = ${name} ORDER BY messages DESC, partition, consumer_group ${paged(SHORT_PAGE_ROWS, skipBlocked)}`),

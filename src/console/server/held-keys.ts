@@ -2,6 +2,7 @@
 import { SHORT_PAGE_ROWS } from '../common/answers';
 import type { HeldKey } from '../common/answers';
 import type { Transaction } from './database';
+import { firstLine } from './messages';
 import { paged, sql } from './sql';
 
 /**
@@ -14,7 +15,7 @@ export async function heldKeys(tx: Transaction, queue: string, skip?: string): P
   const holders = await tx.unlessDenied(() => tx.rows<HeldKey>(sql`
     WITH blocked AS (SELECT * FROM ${qlog}.qlog_blocked_partitions WHERE queue = ${queue} AND reason IN ('pause', 'back_off')),
     holders AS MATERIALIZED (
-      SELECT consumer_group, partition, message_id, state, visible_at, left(split_part(last_error, chr(10), 1), 300) AS error
+      SELECT consumer_group, partition, message_id, state, visible_at, left(${firstLine(sql`last_error`)}, 300) AS error
       FROM ${qlog}.qlog_messages WHERE queue = ${queue} AND state IN ('paused', 'retrying') AND EXISTS (TABLE blocked))
     SELECT *, count(*) OVER () AS total FROM (
       SELECT DISTINCT ON (partition, consumer_group) partition, consumer_group, message_id, error, messages, blocked_until AS ends_at,

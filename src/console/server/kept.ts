@@ -3,9 +3,10 @@
 import { PAGE_ROWS } from '../common/answers';
 import type { KeptHit, KeptPlace, KeptSearch } from '../common/answers';
 import type { OfKept } from '../common/requests';
+import { containing } from './containing';
 import type { Transaction } from './database';
 import { HEADERS_ANEW } from './members';
-import { containing, readsIn } from './messages';
+import { readsIn } from './messages';
 import { doneInAllGroups } from './outcomes';
 import { Trouble } from './problem';
 import { Sql, sql } from './sql';

@@ -2,6 +2,7 @@
 import { PAGE_ROWS, SUMMARY_ROWS, TRACE_EVENTS } from '../common/answers';
 import type { Content, Counts, Message, MessageRow, Reasons, Rows, TraceEvent } from '../common/answers';
 import type { Filter, Picked, Slice, State, Target } from '../common/requests';
+import { containing } from './containing';
 import type { Transaction } from './database';
 import { addDeaths } from './deaths';
 import type { Letter } from './deaths';
@@ -22,39 +23,22 @@ const TIMED = 't';
 
 /** Errors that differ only in a UUID or a long number count as one reason. Short numbers, such as a status of HTTP, tell reasons apart. */
 export const masked = (error: Sql): Sql => sql`regexp_replace(${error}, '[0-9a-f]{8}-[0-9a-f-]{27}|[0-9]{4,}', '#', 'g')`;
+
+/** An error may begin with blank lines. */
+export const unindented = (error: Sql): Sql => sql`ltrim(${error}, E' \\t\\r\\n')`;
+export const firstLine = (error: Sql): Sql => sql`split_part(${unindented(error)}, chr(10), 1)`;
 const REASON = masked(sql`last_error`);
 
 const all = (conditions: Sql[]): Sql => (conditions.length > 0 ? joined(conditions, '\n  AND ') : sql`true`);
 
-/** The conditions that narrow a scan. A delayed message belongs to all groups at once. */
+/** The conditions that narrow a scan. A delayed push has no position yet, and belongs to all groups at once. A postponed job belongs to its group. */
 function narrowing({ queue, state, group, key, id }: Filter): Sql[] {
   return [
     sql`queue = ${queue} AND state = ${state}`,
-    group !== undefined && state !== 'delayed' && sql`consumer_group = ${group}`,
+    group !== undefined && (state === 'delayed' ? sql`(consumer_group = ${group} OR "position" IS NULL)` : sql`consumer_group = ${group}`),
     key !== undefined && sql`partition = ${key}`,
     id !== undefined && sql`message_id = ${id}`,
   ].filter((condition) => condition !== false);
-}
-
-/** A pattern for the text as any JSON library may write it: each character plain, with a short escape, or as \uXXXX. Spaces are left out. */
-function escapedAnyhow(text: string): string {
-  const coded = (character: string): string => character.split('').map((unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`).join('');
-  return Array.from(text, (character) => {
-    if (character === ' ') return String.raw`(?:\\u0020)?`;
-    const short = character === '/' ? '\\/' : JSON.stringify(character).slice(1, -1);
-    const forms = new Set([character, short, ...[character, character.toLowerCase(), character.toUpperCase()].map(coded)]);
-    return `(?:${[...forms].map((form) => form.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&')).join('|')})`;
-  }).join('');
-}
-
-/** The condition that a message's payload has the text. Spaces do not count, because JSON libraries differ in them, and a job's page indents. */
-export function containing(text: string): Sql {
-  const bytes = sql`position(convert_to(${text}, 'UTF8') IN payload_bytes) > 0`;
-  const dense = text.replace(/[ \n]/g, '');
-  if (dense === '') return sql`(strpos(payload::text, ${text}) > 0 OR ${bytes})`;
-  const json = sql`replace(replace(payload::text, ' ', ''), chr(10), '')`;
-  return sql`(strpos(lower(${json}), lower(${dense})) > 0 OR ${bytes}
-    OR strpos(payload::text, chr(92)) > 0 AND ${json} ~* ${escapedAnyhow(text)})`;
 }
 
 /** The conditions for which each message must be read. */

@@ -3,17 +3,21 @@ import type { Queue } from '../common/answers';
 import type { Transaction } from './database';
 import { Sql, sql } from './sql';
 
-/** The first two are conditions for rows of qlog_messages. The messages without a partition share a key only in an ordered queue. */
-interface Rules { isKey: Sql; isOrdered: Sql; isNumbered: boolean; retention: string | null }
+/**
+ * The first two are conditions for rows of qlog_messages. The messages without a partition share a key only in an ordered queue.
+ * `retryLimit` holds for all groups only in a numbered queue.
+ */
+interface Rules { isKey: Sql; isOrdered: Sql; isNumbered: boolean; retryLimit: number; retention: string | null }
 
 export async function rulesOf(tx: Transaction, queue: string): Promise<Rules> {
   const [row] = await tx.rows<Pick<Queue, 'options'>>(sql`SELECT options FROM ${tx.qlog}.qlog_queues WHERE queue = ${queue}`);
-  const { ordered, partition_concurrency, numbered, retention } = row?.options ?? {};
+  const { ordered, partition_concurrency, numbered, retry_limit, retention } = row?.options ?? {};
   const truth = (value: unknown): Sql => (value ? sql`true` : sql`false`);
   return {
     isKey: ordered ? sql`true` : sql`partition <> ''`,
     isOrdered: sql`CASE partition WHEN '' THEN ${truth(ordered)} ELSE ${truth(!partition_concurrency)} END`,
     isNumbered: Boolean(numbered),
+    retryLimit: Number(retry_limit ?? (numbered ? 3 : 12)),
     retention: typeof retention === 'string' && /^\d/.test(retention) ? retention : null,
   };
 }

@@ -1,13 +1,16 @@
 // Foresees what an action does beyond its messages: to flows, to the other jobs of a key, and through a ttl.
 // The dialog shows these warnings, and an action is not carried out with one that the user has not seen.
+// An action that may stop a flow which the role cannot see is refused.
 import type { Warning } from '../common/answers';
 import type { Action } from '../common/requests';
 import type { Transaction } from './database';
 import { ofKey } from './key-actions';
 import type { KeyAction } from './key-actions';
-import { flowsAmong, headerOfFlow } from './members';
+import { flowsAmong, headerOfFlow, HIDDEN_FLOW_HINT, mayHaveOpenFlow } from './members';
+import type { Members } from './members';
 import { mayRead } from './messages';
 import { countLater, rulesOf } from './order';
+import { Trouble } from './problem';
 import { Sql, sql } from './sql';
 
 type Timing = Extract<Action, { kind: 'run' | 'reschedule' }>;
@@ -19,20 +22,40 @@ async function countWhere(tx: Transaction, where: Sql): Promise<number> {
   return (await tx.row<{ count: number }>(sql`SELECT count(*) FROM ${tx.qlog}.qlog_messages WHERE ${where}`)).count;
 }
 
+const isHidden = ({ on_failure }: Members): boolean => on_failure === null;
+
 const AFTER_FAILURE = {
   stop: 'The flow then stops, which deletes all its other unfinished members, also running ones.',
   hold: 'The flow is then held until someone steps in, and pushes no follow-up meanwhile.',
   continue: 'The flow then finishes without that member.',
 };
 
-/** A member that is deleted or becomes a dead letter has failed. */
+/**
+ * A member that is deleted or becomes a dead letter has failed, which may delete the other members. A dead letter has
+ * failed already, so to delete it harms no other job.
+ */
 async function ofFailedMembers(tx: Transaction, queue: string, where: Sql, fate: 'lost' | 'failed'): Promise<Warning[]> {
   if (!tx.jobs) return [];
+  const alive = sql`${where} AND state <> 'dead'`;
   if (!await mayRead(tx, queue)) {
-    return [{ code: 'unreadable', text: 'This role may not read headers, so the console cannot tell whether this makes a member of a flow fail.' }];
+    if (!await mayHaveOpenFlow(tx)) return [];
+    if ((await tx.rows(sql`SELECT FROM ${tx.qlog}.qlog_messages WHERE ${alive} LIMIT 1`)).length > 0) {
+      throw new Trouble({
+        kind: 'failed', title: 'This role cannot see whether this would stop a flow', detail: 'It may not read the headers that mark the members of flows.',
+        hint: 'Use a role that has the privilege pop on this queue.',
+      });
+    }
+    return [{ code: 'unreadable', text: 'This role may not read headers, so the console cannot tell whether a flow loses a member for good.' }];
   }
-  return (await flowsAmong(tx, where)).flatMap(({ on_failure, members }) => about(members, `flow ${on_failure ?? 'unknown'}`, on_failure === null
-    ? `A member of a flow that has expired, or that this role may not see, will count as ${fate}. That may hold or stop the flow.`
+  const flows = await flowsAmong(tx, where);
+  if (flows.some(isHidden) && (await flowsAmong(tx, alive)).some(isHidden)) {
+    throw new Trouble({
+      kind: 'failed', title: 'This may stop a flow that this role does not see',
+      detail: `A member would count as ${fate}, and its flow might then delete its other members.`, hint: HIDDEN_FLOW_HINT,
+    });
+  }
+  return flows.flatMap(({ on_failure, members }) => about(members, `flow ${on_failure ?? 'unknown'}`, on_failure === null
+    ? `A member of a flow that has expired, or that this role may not see, will count as ${fate}. A flow that is held for it then stays held.`
     : `A member of an open flow will count as ${fate}. ${AFTER_FAILURE[on_failure]}`));
 }
 
@@ -42,10 +65,19 @@ async function ofExpired(tx: Transaction, where: Sql): Promise<Warning[]> {
 }
 
 /** Only qlog_health tells of the pause of a group whose jobs all wait. */
-async function ofBackOff(tx: Transaction, queue: string): Promise<Warning[]> {
+async function backsOff(tx: Transaction, queue: string, group?: string): Promise<boolean> {
   const pauses = await tx.rows(sql`SELECT FROM ${tx.qlog}.qlog_health
-    WHERE queue = ${queue} AND finding IN ('back_off', 'long_back_off') AND strpos(detail, 'Pops wait for') > 0`);
-  return pauses.length === 0 ? [] : [{ code: 'back-off', text: 'A group of this queue backs off, and gets no job until that pause is over or you end it.' }];
+    WHERE queue = ${queue} AND finding IN ('back_off', 'long_back_off') AND strpos(detail, 'Pops wait for') > 0
+      ${group === undefined ? sql`` : sql`AND consumer_group = ${group}`}`);
+  return pauses.length > 0;
+}
+
+async function ofBackOff(tx: Transaction, queue: string): Promise<Warning[]> {
+  return await backsOff(tx, queue) ? [{ code: 'back-off', text: 'A group of this queue backs off, and gets no job until that pause is over or you end it.' }] : [];
+}
+
+async function ofResume(tx: Transaction, queue: string, group?: string): Promise<Warning[]> {
+  return await backsOff(tx, queue, group) ? [{ code: 'ends back-off', text: 'This also ends the pause of a back-off, so jobs will call their service again at once.' }] : [];
 }
 
 async function ofRun(tx: Transaction, { target: { filter: { queue, state } } }: Timing, where: Sql): Promise<Warning[]> {
@@ -66,18 +98,21 @@ async function ofReschedule(tx: Transaction, action: Extract<Timing, { at: strin
   const { isOrdered, isNumbered, retention } = await rulesOf(tx, queue);
 
   // A delayed push and a dead letter have no place in their key, so they hold up nothing, and retention leaves them.
+  // In a numbered queue, each other message keeps its place.
   const { placed, outlived } = await tx.row<{ placed: number; outlived: number }>(sql`
     SELECT count(*) FILTER (WHERE ${isOrdered}) AS placed, count(*) FILTER (WHERE pushed_at + ${retention}::interval < ${at}) AS outlived
     FROM ${tx.qlog}.qlog_messages WHERE ${where} AND state <> 'dead' AND "position" IS NOT NULL AND ${at} > now()`);
   const followers = state === 'leased' && !isNumbered ? await countLater(tx, queue, sql`${where} AND ${isOrdered}`, sql`state = 'leased'`) : 0;
   const flows = tx.jobs ? await flowsAmong(tx, where, at) : [];
   return [
-    ...about(placed, 'order', state === 'ready'
+    ...about(placed, 'order', state === 'ready' && !isNumbered
       ? 'A message with an ordered key is overtaken by the later ones, if no group has received it yet. Otherwise it holds them up until then.'
       : 'A message with an ordered key holds up the later ones until then.'),
     ...about(followers, 'followers', 'The later messages of the same key leave their lease too, and will be delivered again.'),
     ...about(outlived, 'retention', 'The retention of the queue may remove a message before that time.'),
     ...about(flows.reduce((sum, flow) => sum + flow.too_late, 0), 'deadline', 'A member of a flow will be deleted before that time, at the deadline of its flow.'),
+    ...about(flows.find(isHidden)?.members ?? 0, 'deadline unknown', 'A member of a flow that this role does not see is deleted before that time, if its flow has an earlier deadline.'),
+    ...state === 'leased' && isNumbered ? [{ code: 'attempt', text: 'In a numbered queue, the running delivery counts as an attempt.' }] : [],
     ...state === 'leased' ? await ofExpired(tx, where) : [],
   ];
 }
@@ -93,13 +128,9 @@ async function ofPause(tx: Transaction, action: KeyAction): Promise<Warning[]> {
   ];
 }
 
-/** An open flow that the role can see refuses a correction, so only the others are left to warn of. */
-async function ofCorrection(tx: Transaction, queue: string, where: Sql): Promise<Warning[]> {
+async function ofCorrection(tx: Transaction, where: Sql): Promise<Warning[]> {
   const followUps = await countWhere(tx, sql`${where} AND ${headerOfFlow('qlog_after_flow')} IS NOT NULL`);
-  return [
-    ...await ofFailedMembers(tx, queue, where, 'lost'),
-    ...about(followUps, 'follow-up', 'A flow does not keep its results for the replacement of its follow-up, so they may be gone when that runs.'),
-  ];
+  return about(followUps, 'follow-up', 'A flow does not keep its results for the replacement of its follow-up, so they may be gone when that runs.');
 }
 
 /** `where` is the condition for the messages of an action that has any. */
@@ -112,11 +143,15 @@ export async function foresee(tx: Transaction, action: Action, where: Sql): Prom
     case 'reject':
       return ofFailedMembers(tx, action.target.filter.queue, where, 'failed');
     case 'correct':
-      return ofCorrection(tx, action.queue, where);
+      return ofCorrection(tx, where);
     case 'run':
       return ofRun(tx, action, where);
     case 'reschedule':
       return ofReschedule(tx, action, where);
+    case 'resume':
+      return ofResume(tx, action.queue);
+    case 'resume-group':
+      return ofResume(tx, action.queue, action.group);
     case 'pause-key':
       return ofPause(tx, action);
     case 'resume-key':

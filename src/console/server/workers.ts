@@ -12,7 +12,7 @@ const CONSUMES = String.raw`\m(queue_(pop|pop_json|next|wait)|pgmq\.(read\w*|pop
 export const RUNNER = /^qlog(?:-pg)? (.*):\d+$/;
 
 /** A session, or the leases of a session in one queue. */
-interface Sign { name: string; address: string | null; pid: number | null; role: string | null; at: Date | null; query: string | null; queue: string | null; jobs: number }
+interface Sign { name: string; address: string | null; pid: number | null; role: string | null; at: Date | null; query: string | null; queue: string | null; jobs: number; leases: number }
 
 /** Celery's and Active Job's workers name this many of their queues in one call. */
 const NAMES_IN_A_GROUP = 64;
@@ -32,10 +32,10 @@ export async function workers(tx: Transaction): Promise<Reads['workers']> {
     WITH leases AS ${namedLeases(tx)}
     SELECT coalesce(nullif(application_name, ''), (SELECT min(holder) FROM leases WHERE holder_pid = a.pid AND holder <> holder_application), '') AS name,
       host(client_addr) AS address, pid, usename::text AS role, CASE state WHEN 'active' THEN now() ELSE state_change END AS at,
-      CASE WHEN query ~* ${CONSUMES} THEN query END AS query, NULL AS queue, 0 AS jobs
+      CASE WHEN query ~* ${CONSUMES} THEN query END AS query, NULL AS queue, 0 AS jobs, 0 AS leases
     FROM pg_stat_activity AS a WHERE datname = current_database() AND application_name NOT LIKE 'qlog-console%'
     UNION ALL
-    SELECT coalesce(holder, ''), host(holder_addr), holder_pid, role::text, max(leased_at), NULL, queue, sum(messages)
+    SELECT coalesce(holder, ''), host(holder_addr), holder_pid, role::text, max(leased_at), NULL, queue, sum(messages), count(*)
     FROM leases GROUP BY 1, 2, 3, 4, queue`);
 
   // Sessions of one name and address are one worker. Without a name, each stands alone.
@@ -43,7 +43,7 @@ export async function workers(tx: Transaction): Promise<Reads['workers']> {
   const consumers = new Set(signs.filter(({ name, query, queue }) => query !== null || queue !== null || RUNNER.test(name)).map(keyOf));
   const found = new Map<string, Omit<Worker, 'may_have_other_queues'> & { calls: Call[] }>();
   for (const sign of signs.filter((each) => consumers.has(keyOf(each)))) {
-    const { name, address, role, at, query, queue, jobs } = sign;
+    const { name, address, pid, role, at, query, queue, jobs, leases } = sign;
     const worker = found.get(keyOf(sign))
       ?? { name, role, host: RUNNER.exec(name)?.[1] ?? address, queues: [], jobs: [], sessions: 0, active_at: null, calls: [] };
     found.set(keyOf(sign), worker);
@@ -54,8 +54,13 @@ export async function workers(tx: Transaction): Promise<Reads['workers']> {
     if (queue === null) worker.sessions++;
     else if (held) held.count += jobs;
     else worker.jobs.push({ queue, count: jobs });
+    if (queue !== null && pid === null && name === '') worker.unknown_holders = (worker.unknown_holders ?? 0) + leases;
     if (at && at.toISOString() > (worker.active_at ?? '')) worker.active_at = at.toISOString();
   }
+
+  // The start of a lease says nothing about later work, so the time needs all sessions of the worker.
+  const hidden = new Set(signs.filter(({ queue, at }) => queue === null && at === null).map(keyOf));
+  for (const [key, worker] of found) if (worker.sessions === 0 || hidden.has(key)) worker.active_at = null;
 
   const lockers = await tx.rows<Locker>(sql`
     SELECT queue, detail, ${SESSION_NAME} AS name, usename::text AS role, host(client_addr) AS host, state

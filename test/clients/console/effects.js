@@ -2,7 +2,7 @@
 'use strict';
 
 const assert = require('node:assert/strict');
-const { atEnd, becomes, button, confirm, fill, go, kill, link, open, panel, please, run, shows, sql, startConsole } = require('./support');
+const { atEnd, becomes, button, comesToShow, confirm, connect, fill, go, kill, link, open, panel, please, run, shows, sql, startConsole } = require('./support');
 
 const queue = 'jobs';
 const create = (options = {}) => sql('SELECT queue_create($1, $2::jsonb)', queue, JSON.stringify({ lease: '1 h', consumed_retention: '1 day', ...options }));
@@ -43,7 +43,8 @@ const STATES = {
 };
 
 const STOPS = /^1 message: A member of an open flow will count as (lost|failed)\. The flow then stops/;
-const BEYOND_TTL = { refusal: /cannot reschedule a message beyond its time to live/ };
+const BEYOND_TTL = { refusal: /A message cannot wait beyond its time to live/ };
+const HIDDEN_FLOW = { refusal: /This may stop a flow that this role does not see/ };
 const correct = { says: /goes behind the messages that wait/, confirm: 'Run the corrected message' };
 
 /**
@@ -103,14 +104,14 @@ const TABLE = [
     'ordered key': '1:dead 2:leased',
   }],
   ['Correct and run', 'retrying', correct, {
-    'member of a flow': { refusal: /A member of an open flow cannot be corrected/, atOnce: true },
+    'member of a flow': { refusal: /A member of an open flow cannot be corrected/ },
     'long job': ['2:ready 9:ready', /The steps would be repeated/],
-    'ordered key': { refusal: /A correction would change the order of the key/, atOnce: true },
+    'ordered key': { refusal: /A correction would change the order of the key/ },
     'ttl': '2:ready:ttl 9:ready:ttl',
     'two groups': ['2:ready 9:ready audit:1:ready audit:2:ready audit:9:ready', /Other groups would do this job twice/],
   }],
   ['Correct and run', 'dead', correct, {
-    'member of a flow': { refusal: /A member of an open flow cannot be corrected/, atOnce: true },
+    'member of a flow': { refusal: /A member of an open flow cannot be corrected/ },
     'ordered key': '2:ready 9:ready',
     'ttl': '2:ready:ttl 9:ready',
   }],
@@ -144,45 +145,96 @@ const TABLE = [
 /** Lets the page forget what it has read, so that it offers nothing of the last case. That costs less than loading it again. */
 async function visit(page, view, params) {
   await go(page, 'server');
-  await panel(page, 'Replication').waitFor();
+  await page.getByRole('heading', { name: 'Server', exact: true }).waitFor();
   await page.clock.fastForward(600_000);
   await page.clock.setSystemTime(Date.now());
   await go(page, view, params);
 }
 
-async function tryCell(page, [title, state, { view = 'message', says = /./, confirm: verb }], situation, cell) {
-  await sql('SELECT count(queue_drop(queue)) FROM qlog_queues');
-  await create();
-  for (const statements of SITUATIONS[situation].split('COMMIT;')) await sql(statements);
-  const id = await idOf(1);
-  await STATES[state]();
-  const before = await messages();
-
+/** Takes the action of a row in the browser, and checks what its dialog says. */
+async function inBrowser(page, [title, state, { view = 'message', says = /./, confirm: verb }], situation, id, { refusal, warning }) {
   await visit(page, view, view === 'message' ? { queue, id } : { queue });
   await button(page, title).first().click();
   const dialog = page.getByRole('dialog');
-  const submit = button(dialog, verb);
   if (title === 'Correct and run') {
     await dialog.getByRole('textbox').fill('9');
     if (situation === 'two groups') await dialog.getByLabel('Send it to them too').check();
   }
-  if (cell.refusal) {
-    if (!cell.atOnce) await submit.click();
-    await shows(dialog.getByRole('alert'), cell.refusal);
+  if (refusal) {
+    await shows(dialog.getByRole('alert'), refusal);
     await picture(page, `${title} ${state} ${situation}`);
-    if (cell.atOnce) assert(await dialog.locator('[type=submit]').isDisabled());
-    await page.keyboard.press('Escape');
-    return assert.equal(await messages(), before);
+    assert(await dialog.locator('[type=submit]').isDisabled());
+    return page.keyboard.press('Escape');
   }
-
-  const [after, warning = ''] = [cell].flat();
-  await becomes(() => submit.isEnabled(), true);
+  await becomes(() => button(dialog, verb).isEnabled(), true);
   await shows(dialog, says);
-  await shows(dialog.locator('.warning, [role=alert]'), warning);
+  await shows(dialog.locator('.warning, [role=alert]'), warning ?? '');
   if (warning) await picture(page, `${title} ${state} ${situation}`);
-  await confirm(page, verb, /^(?!.*Nothing was changed)/s);
-  await sql('CALL job_upkeep()');
-  await becomes(messages, after);
+  return confirm(page, verb, /^(?!.*Nothing was changed)/s);
+}
+
+/** Sends the requests that the page would send for that action, which costs much less. */
+async function byRequests(at, [title, state], situation, id, { refusal, warning }) {
+  const target = only(state, id);
+  const dialog = await dialogOf(at, {
+    'Run now': { kind: 'run', target, skip_unaffected: true },
+    'Reschedule': { kind: 'reschedule', target, at: inAnHour(), skip_unaffected: true },
+    'Delete': { kind: 'delete', target },
+    'Cancel job': { kind: 'delete', target },
+    'Make a dead letter': { kind: 'reject', target },
+    'Correct and run': correctionOf(id, situation === 'two groups' ? ['audit'] : []),
+    'Redrive': { kind: 'redrive', target },
+    'Run again': { kind: 'run-again', queue, id },
+    'Purge': { kind: 'purge', queue },
+    'End lease': { kind: 'release', queue, lease: await sql('SELECT lease_id FROM qlog_leases') },
+  }[title]);
+  if (refusal) return assert.match(dialog.title ?? 'no refusal', refusal);
+  const said = dialog.warnings?.map(({ messages: n, text }) => (n ? `${n} message${n > 1 ? 's' : ''}: ${text}` : text)).join(' / ') ?? dialog.title;
+
+  // The page itself has the warnings of a correction.
+  assert.match(said, title === 'Correct and run' ? /^$/ : warning ?? /^$/);
+  const job = await dialog.confirm();
+  return assert.deepEqual([job.state, job.problem], ['done', undefined]);
+}
+
+/** `setting` may have the `options` of the queue, a role to `grant` it to, and a function that gives the cell which `differs` from the table. */
+async function tryTable(take, { options, grant, differs } = {}) {
+  for (const row of TABLE) {
+    const [title, state, , cells] = row;
+    for (const [situation, usual] of Object.entries(cells)) {
+      const cell = differs?.(title, state, situation, usual) ?? usual;
+      const [after, warning] = cell.refusal ? [] : [cell].flat();
+      try {
+        await sql('SELECT count(queue_drop(queue)) FROM qlog_queues');
+        await create(options);
+        if (grant) await grantAll(grant);
+        for (const statements of SITUATIONS[situation].split('COMMIT;')) await sql(statements);
+        const id = await idOf(1);
+        await STATES[state]();
+        const before = await messages();
+        await take(row, situation, id, { refusal: cell.refusal, warning });
+        if (!cell.refusal) await sql('CALL job_upkeep()');
+        await becomes(messages, after ?? before);
+      } catch (error) {
+        throw new Error(`${title}, ${state}, ${situation}: ${error.stack}`, { cause: error });
+      }
+    }
+  }
+}
+
+/** Only a full run repeats the table in the browser. */
+async function tryTableAgain(at, setting) {
+  const page = process.env.QLOG_FULL && await open('server', {}, { at, clock: true });
+  await tryTable((...cell) => (page ? inBrowser(page, ...cell) : byRequests(at, ...cell)), setting);
+}
+
+const grantAll = (role) => sql("SELECT count(queue_grant('jobs', $1::regrole, privilege)) FROM unnest('{push, pop, manage}'::text[]) AS privilege", role);
+
+/** Returns a console of a new role without privileges. */
+async function asOperator() {
+  await sql('CREATE ROLE operator LOGIN');
+  atEnd(() => sql('DROP OWNED BY operator; DROP ROLE operator'));
+  return startConsole(['user=operator']);
 }
 
 /** Previews an action as the page does. Its `confirm` accepts the warnings, and returns the job. */
@@ -198,6 +250,7 @@ async function dialogOf({ api }, action) {
 }
 
 const only = (state, id, group = '') => ({ filter: { queue, state }, picked: [{ id, group }] });
+const correctionOf = (id, also = []) => ({ kind: 'correct', queue, id, payload: { format: 'json', text: '9' }, also });
 const inAnHour = () => new Date(Date.now() + 3_600_000).toISOString();
 
 /** Lets job 1 die in both groups, sends one letter back to all groups, and lets it die again. The group "audit" then has two letters. */
@@ -215,11 +268,108 @@ async function dieTwice() {
 run({
   async 'each action does what the table says'() {
     const page = await open('server', {}, { clock: true });
-    for (const row of TABLE) {
-      for (const [situation, cell] of Object.entries(row[3])) {
-        await tryCell(page, row, situation, cell).catch((error) => { throw new Error(`${row[0]}, ${row[1]}, ${situation}: ${error.stack}`); });
-      }
+    await tryTable((...cell) => inBrowser(page, ...cell));
+  },
+
+  async 'a role that has one queue gets what the table says, and cannot harm a flow that it does not see'() {
+    const ofMembers = {
+      'Delete': HIDDEN_FLOW, 'Cancel job': HIDDEN_FLOW, 'Make a dead letter': HIDDEN_FLOW, 'Purge': HIDDEN_FLOW,
+      'Correct and run': { refusal: /A member of a flow that this role does not see cannot be corrected/ },
+    };
+    await tryTableAgain(await asOperator(), {
+      grant: 'operator',
+      differs(title, state, situation, usual) {
+        if (situation !== 'member of a flow') return undefined;
+        return title === 'Reschedule' ? [usual, /if its flow has an earlier deadline\.$/] : ofMembers[title];
+      },
+    });
+  },
+
+  async 'a numbered queue gets what the table says, but counts a delivery that is rescheduled'(at) {
+    await tryTableAgain(at, {
+      options: { numbered: true },
+      differs(title, state, situation, usual) {
+        if (title !== 'Reschedule' || usual.refusal) return undefined;
+        if (state === 'ready') return { 'member of a flow': '1:delayed:member 2:ready:member', 'ordered key': ['1:delayed 2:ready', /holds up the later ones until then\.$/] }[situation];
+        return [situation === 'ordered key' ? '1:retrying 2:leased' : usual.replace('delayed', 'retrying'), /the running delivery counts as an attempt\.$/];
+      },
+    });
+  },
+
+  async 'in a numbered queue, a job on its last attempt is not rescheduled into the dead letters'(at) {
+    const lease = () => sql("SELECT lease_id FROM queue_pop('jobs')");
+    await create({ numbered: true });
+    await fill(queue, 1, 1);
+    const id = await idOf(1);
+    const reschedule = { kind: 'reschedule', target: { filter: { queue, state: 'leased' } }, at: new Date().toISOString() };
+    for (let attempt = 1; attempt <= 3; attempt++) {
+      await lease();
+      assert.equal((await (await dialogOf(at, reschedule)).confirm()).touched, 1);
     }
+    const last = await lease();
+    assert.equal((await dialogOf(at, reschedule)).detail, `${id} 1 has had attempt 4`);
+    assert.match((await at.act(reschedule, 1)).problem.title, /does not run again after its last attempt/);
+    assert.equal((await (await dialogOf(at, { kind: 'release', queue, lease: last })).confirm()).touched, 1);
+    assert.notEqual(await lease(), '');
+
+    // The step that the refusal advises works.
+    await (await dialogOf(at, { kind: 'reject', target: only('leased', id) })).confirm();
+    await (await dialogOf(at, { ...reschedule, target: only('dead', id) })).confirm();
+    await becomes(pop, '1');
+  },
+
+  async 'a reschedule beyond a ttl names the one job that would expire'(at) {
+    await create();
+    await fill(queue, 1, 2);
+    const id = await sql("SELECT queue_push('jobs', '3', ttl => '30 min')");
+    const all = { kind: 'reschedule', target: { filter: { queue, state: 'ready' } } };
+    assert.match((await dialogOf(at, { ...all, at: inAnHour() })).detail, new RegExp(`^${id} 3 expires at .*$`));
+    assert.equal((await (await dialogOf(at, { ...all, at: new Date(Date.now() + 600_000).toISOString() })).confirm()).touched, 3);
+  },
+
+  async 'an option that refuses or loses messages says so, and only a resume ends a back-off'(at) {
+    const change = (name, value) => dialogOf(at, { kind: 'options', queue, changes: [{ name, value }] });
+    await create();
+    await fill(queue, 1, 2);
+    for (const [name, value, said] of [
+      ['max_bytes', '0', /^Every push will fail\.$/], ['max_bytes', '1', /pushes will fail until/], ['max_bytes', '1 GB', /^$/], ['max_bytes', null, /^$/],
+      ['dead_letters', 'false', /will be dropped for good/], ['dead_letters', 'true', /^$/], ['dedup_window', '0', /no longer count as a duplicate/],
+      ['replication', 'none', /a failover loses them/], ['consumed_retention', '2 h', /will be removed/], ['consumed_retention', '25 h', /^$/],
+    ]) assert.match((await change(name, value)).warnings.map(({ text }) => text).join(), said, `${name} ${value}`);
+
+    await sql("SELECT queue_back_off(lease_id, retry_after => '1 h') FROM queue_pop('jobs')");
+    assert.equal((await (await change('lease', '2 h')).confirm()).state, 'done');
+    assert.equal((await (await dialogOf(at, { kind: 'pause', queue, side: 'push' })).confirm()).state, 'done');
+    const resume = await dialogOf(at, { kind: 'resume', queue, side: 'push' });
+    assert.deepEqual([await pop(), resume.codes], ['', ['ends back-off']]);
+    await resume.confirm();
+    assert.equal(await pop(), '2');
+  },
+
+  async 'the filter on a group holds for delayed messages'(at) {
+    await create();
+    await sql("SELECT queue_subscribe('jobs', 'audit')");
+    await fill(queue, 1, 1);
+    await sql("SELECT queue_release(lease_id, delay => '1 h') FROM queue_pop('jobs')");
+    const page = await open('messages', { queue, group: 'audit' });
+    await link(page, /^Delayed/).click();
+    await shows(panel(page, 'Messages'), /No delayed message matches/);
+    assert.equal(await panel(page, 'Messages').getByRole('combobox').inputValue(), '=audit');
+
+    await sql("SELECT queue_release(lease_id, delay => '1 h') FROM queue_pop('jobs', 1, 'audit')");
+    await sql("SELECT queue_push('jobs', '2', delay => '1 h')");
+    const dialog = await dialogOf(at, { kind: 'delete', target: { filter: { queue, state: 'delayed', group: 'audit' } } });
+    assert.deepEqual([dialog.count, (await dialog.confirm()).touched, await messages()], [2, 2, '1:delayed']);
+  },
+
+  async 'a correction whose dedup id another group still holds is refused before the edit'(at) {
+    await create();
+    await sql("SELECT queue_subscribe('jobs', 'audit')");
+    const id = await sql("SELECT queue_push('jobs', '1', dedup_id => 'once')");
+    await kill(queue, 1, 'declined');
+    assert.equal((await dialogOf(at, correctionOf(id, ['audit']))).detail, 'The job is still ready in the group "audit".');
+    await pop('audit');
+    assert.equal((await (await dialogOf(at, correctionOf(id, ['audit']))).confirm()).touched, 1);
   },
 
   async 'a correction is allowed where neither an order nor a flow is at stake, and keeps the other headers'(at) {
@@ -397,13 +547,18 @@ run({
     assert.deepEqual((await dialogOf(at, { kind: 'reschedule', target, at: soon })).codes, []);
     assert.deepEqual((await dialogOf(at, { kind: 'delete', target: { filter: target.filter } })).codes, ['flow hold']);
 
-    await sql('CREATE ROLE operator LOGIN');
-    atEnd(() => sql('DROP OWNED BY operator; DROP ROLE operator'));
-    const limited = await startConsole(['user=operator']);
-    for (const [privilege, code] of [['manage', 'unreadable'], ['pop', 'flow unknown']]) {
+    // A dead letter has failed already, so its delete only gets a warning.
+    await sql("SELECT flow_push(flow_open('after'), 'jobs', '2')");
+    await kill(queue, 1, 'declined');
+    const letter = only('dead', await idOf(2));
+    const limited = await asOperator();
+    for (const [privilege, refusal, code] of [['manage', /cannot see whether this would stop a flow/, 'unreadable'], ['pop', HIDDEN_FLOW.refusal, 'flow unknown']]) {
       await sql("SELECT queue_grant('jobs', 'operator', $1)", privilege);
-      assert.deepEqual((await dialogOf(limited, { kind: 'delete', target })).codes, [code]);
+      assert.match((await dialogOf(limited, { kind: 'delete', target })).title, refusal);
+      assert.deepEqual((await dialogOf(limited, { kind: 'delete', target: letter })).codes, [code]);
     }
+    await sql("SELECT queue_grant('after', 'operator', 'push')");
+    assert.deepEqual((await dialogOf(limited, { kind: 'delete', target })).codes, ['flow hold']);
   },
 
   async 'a job that is dead twice in a group runs once there'(at) {
@@ -511,6 +666,46 @@ run({
     await shows(panel(page, 'State'), /cannot change it, because this server is a standby/);
     await picture(page, 'standby');
     assert.equal(await messages(), before);
+  },
+
+  async 'a standby says that it gets no WAL, and shows no counts of handlers and no holder of several leases'() {
+    await create();
+    await sql("CREATE FUNCTION public.idle(jsonb) RETURNS void LANGUAGE sql AS ''; SELECT queue_create('handled'), handler_set('handled', 'public.idle')");
+    atEnd(() => sql('DROP FUNCTION public.idle'));
+    await fill(queue, 1, 2);
+    for (const client of [await connect(), await connect()]) await client.query("SELECT FROM queue_pop('jobs')");
+    await sql('SELECT qlog_checkpoint(); CREATE ROLE onlooker LOGIN');
+    await please('wait for the standby');
+    const port = process.env.STANDBY_PORT;
+    const [at, unprivileged] = await Promise.all([startConsole([`port=${port}`]), startConsole([`port=${port} user=onlooker`])]);
+    const cause = async () => (await unprivileged.api('status')).answer.behind?.cause;
+    assert.equal(await cause(), undefined);
+    const page = await open('handlers', {}, { at, clock: true });
+    await shows(panel(page, 'Handlers').locator('tbody tr'), /– of \d+ – –$/);
+    await go(page, 'workers');
+    await comesToShow(panel(page, 'Workers').locator('tbody tr'), 'Unknown holders of 2 leases jobs 2 not known');
+
+    const standby = await connect({ port });
+    const set = async (statement) => {
+      await standby.query(`ALTER SYSTEM ${statement}`);
+      await standby.query('SELECT pg_reload_conf()');
+    };
+    await set("SET primary_conninfo = ''");
+    await go(page, 'server');
+    await comesToShow(page.locator('main'), /^No WAL streams to this standby Its figures may be as old as .* ago, at \d.*This standby is disconnected/);
+    await shows(page.locator('.refresh'), 'Behind');
+    await becomes(cause, 'disconnected');
+    await set('RESET primary_conninfo');
+    await becomes(cause, undefined);
+  },
+
+  // The TAP script has taken the lease, so that the time in which a worker would ask has passed by now.
+  async 'a lease whose holder is gone does not hide that no worker asks'() {
+    const { api } = await startConsole(['deserted']);
+    const details = async () => (await api('health')).answer.kinds.map(({ first }) => first[0].detail).join();
+    await becomes(details, 'No worker asks for its messages, of which 2 are ready. The sessions that took its leases have ended.');
+    await connect({ database: 'deserted', application_name: 'mailer' });
+    assert.equal(await details(), '');
   },
 
   async 'a dialog whose click has met a stopped database works again once that is back'() {

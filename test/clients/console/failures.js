@@ -224,12 +224,26 @@ run({
     await shows(rows(await open('workers'), 'Workers').filter({ hasText: 'busy' }), /app.jobs.type_0 and perhaps others/);
   },
 
+  async 'the pause of a group is shown apart from the longer waits of its keys'() {
+    for (const key of 'abc') await fill('calls', 1, 1, key);
+    await sql("SELECT queue_back_off(min(lease_id), retry_after => '20 min') FROM queue_pop('calls', 3, max_partitions => 3)");
+    await shows(panel(await open('queue', { queue: 'calls' }), 'Back-off'), /Pops wait for another [1-5] min.* 3 messages in 3 keys\..* the last key goes on in (1\d|20) min/);
+  },
+
+  async 'an error that begins with a blank line is shown, found and retried by its text'({ api }) {
+    await fill('mail', 1, 1);
+    await kill('mail', 1, '\r\n  no such user\nat line 1');
+    assert.deepEqual((await api('failures?text=such')).answer.groups.map(({ error }) => error), ['no such user']);
+    assert.deepEqual((await api('failed-jobs?error=no+such+user')).answer.newest.map(({ error }) => error), ['no such user']);
+    assert.equal((await api('preview', { kind: 'retry-failures', error: 'no such user' })).answer.count, 1);
+  },
+
   async 'a back-off shows its end and its reason, and can be ended'({ api }) {
     await fill('calls', 1, 3);
     await sql("SELECT queue_back_off(lease_id, retry_after => '1 h', reason => $1) FROM queue_pop('calls')", `429 ${MARKUP}`);
     const page = await open();
     await link(panel(page, 'Findings'), 'calls').click();
-    await shows(panel(page, 'Back-off'), /The pause holds back 3 messages, and ends in \d.*429 <img src=x onerror=alert\(1\)> 1 in /);
+    await shows(panel(page, 'Back-off'), /Pops wait for another \d.* The back-off holds back 3 messages\. Last errors.*429 <img src=x onerror=alert\(1\)> 1 in /);
     await shows(rows(page, 'Blocked keys'), /its service unavailable/);
     assert.deepEqual((await api('health?queue=calls')).answer.kinds.map(({ first }) => first[0].finding), ['back_off']);
     await button(page, 'End the back-off').click();
@@ -284,7 +298,7 @@ run({
     await go(page, 'handlers');
     await shows(panel(page, 'Schedules of runners'), /a standby cannot read qlog_ticks/);
     await go(page, 'workers');
-    await shows(rows(page, 'Workers'), /^unnamed busy 1 /);
+    await shows(rows(page, 'Workers'), /^Unknown holders of 1 lease busy 1 /);
     await go(page, 'queue', { queue: 'busy' });
     await shows(panel(page, 'Depth'), /A standby records no history/);
 

@@ -113,7 +113,10 @@ run({
     assert.equal((await visit(usual, id)).offers, 'Correct and run, Delete, End lease, Make a dead letter, Pause, Push a message, Redrive, Reschedule, Save; contents');
 
     const watcher = await startConsole(['user=watcher']);
-    assert.equal((await visit(watcher, id)).offers, '; no contents');
+    const watching = await visit(watcher, id);
+    assert.equal(watching.offers, '; no contents');
+    await go(watching.page, 'search', { text: 'secret' });
+    await shows(watching.page.locator('main'), /The search has read no message\./);
     assert.equal((await watcher.api(`download?queue=jobs&id=${id}&part=payload`)).status, 404);
     assert.deepEqual((await watcher.api('messages?queue=jobs&state=ready&text=secret')).answer.rows, []);
     assert.equal((await watcher.act(DELETE_ALL, 9)).problem.title, 'This role lacks a privilege');
@@ -152,20 +155,21 @@ run({
     assert.equal(await sql('SELECT count(*) FROM qlog_messages'), '3');
   },
 
-  async 'it works under a prefix, whether the proxy passes it on or not'() {
+  async 'it works under a prefix, whether the proxy passes it on or not, and logs the user that the proxy names'() {
     await fill(queue, 1, 2);
     let strips;
     const ownPort = process.env.CONSOLE_PORT;
     const proxy = await serve((request, response) => {
       const [path, headers] = strips ? [request.url.replace('/ops/qlog', ''), { ...request.headers, host: '127.0.0.1' }] : [request.url, request.headers];
-      request.pipe(http.request({ host: '127.0.0.1', port: ownPort, path, headers, method: request.method, agent: false }, (answer) => {
+      const signedIn = { ...headers, 'x-forwarded-user': strips ? 'ann' : 'bob' };
+      request.pipe(http.request({ host: '127.0.0.1', port: ownPort, path, headers: signedIn, method: request.method, agent: false }, (answer) => {
         answer.pipe(response.writeHead(answer.statusCode, answer.headers));
       }).on('error', () => response.destroy()));
     });
-    const at = await startConsole([`--public-url=http://localhost:${proxy}/ops/qlog`, `--port=${ownPort}`]);
+    const at = await startConsole([`--public-url=http://localhost:${proxy}/ops/qlog`, `--port=${ownPort}`, '--user-header=X-Forwarded-User']);
     assert.equal(at.address, `http://localhost:${proxy}/ops/qlog/`);
     for (strips of [true, false]) {
-      const page = await open('', {}, { at });
+      const page = await open('', {}, { at, extraHTTPHeaders: { 'X-Forwarded-User': 'somebody else' } });
       await link(page.locator('table'), 'jobs').click();
       await link(page, 'Messages').click();
       await page.reload();
@@ -174,6 +178,8 @@ run({
       await confirm(page, 'Delete 1 message', /1 message was deleted/);
     }
     assert.equal(await sql('SELECT count(*) FROM qlog_messages'), '0');
+    await becomes(() => at.logged().map(({ user, action }) => `${user} ${action}`), ['ann delete', 'bob delete']);
+    assert.equal(await statusOf(`http://127.0.0.1:${ownPort}/api/start`, { 'X-Qlog-Token': at.token }, PAUSE), 403, 'an action that bypasses the proxy names no user');
   },
 
   async 'a statement has a timeout, and one that the page has left is cancelled'() {

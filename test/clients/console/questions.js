@@ -2,6 +2,8 @@
 'use strict';
 
 const assert = require('node:assert/strict');
+const { once } = require('node:events');
+const { Runner } = require('../../../src/clients/node');
 const { atEnd, becomes, button, comesToShow, confirm, connect, excerpts, fill, go, kill, link, open, panel, run, shows, sql, startConsole } = require('./support');
 
 const queue = 'jobs';
@@ -105,7 +107,7 @@ run({
       assert.deepEqual([group.lag, group.leased], [await rows(`${own} AND state <> 'dead' AND position IS NOT NULL`), await rows(`${own} AND state = 'leased'`)]);
     }
 
-    for (const [params, where] of [[{ group: 'audit' }, "(consumer_group = 'audit' OR state = 'delayed')"], [{}, 'true']]) {
+    for (const [params, where] of [[{ group: 'audit' }, "(consumer_group = 'audit' OR state = 'delayed' AND position IS NULL)"], [{}, 'true']]) {
       const wanted = [];
       for (const state of STATES) wanted.push(await rows(`state = '${state}' AND ${where}`));
       assert(!wanted.includes(0), `each state has messages: ${wanted}`);
@@ -121,6 +123,72 @@ run({
     const found = async (text) => (await api(`messages?${new URLSearchParams({ queue, state: 'ready', text })}`)).answer.rows.map((row) => row.excerpt);
     assert.deepEqual(await found('zoë a/b "😀" <x>'), forms);
     assert.deepEqual(await found('z.*(['), []);
+  },
+
+  async 'a search ignores tabs, and case also in bytes and under the locale C'() {
+    await sql("CREATE DATABASE plain TEMPLATE template0 ENCODING 'UTF8' LOCALE 'C'");
+    await (await connect({ database: 'plain' })).query(String.raw`CREATE EXTENSION qlog; SELECT queue_push('jobs', E'{"order":\t4711,\r\n"by": "Özil"}'::json),
+      queue_push('jobs', '\x00ff'::bytea || convert_to('Hello Wörld', 'UTF8')), queue_push('jobs', '\x068690'::bytea)`);
+    const { api } = await startConsole(['plain']);
+    const [json, bytes] = [['{"or'], ['\\x00']];
+    for (const [text, wanted] of [['"order": 4711, "by"', json], ['özil', json], ['ozil', []], ['hello', bytes], ['helloWÖRLD', bytes], ['377', []], ['hi', []]]) {
+      const query = new URLSearchParams({ queue, text });
+      assert.deepEqual((await api(`kept?${query}`)).answer.hits.map((hit) => hit.excerpt.slice(0, 4)), wanted, text);
+      assert.equal((await api(`messages?state=ready&${query}`)).answer.rows.length, wanted.length, text);
+    }
+  },
+
+  async 'a worker whose sessions the role cannot see has no time of activity'({ api }) {
+    await fill(queue, 1, 1);
+    await sql("CREATE ROLE colleague LOGIN; SELECT queue_grant('jobs', 'colleague', 'pop')");
+    atEnd(() => sql('DROP OWNED BY colleague; DROP ROLE colleague'));
+    await (await connect({ application_name: 'qlog web-1:77' })).query("SELECT FROM queue_pop('jobs', lease => '1 h')");
+    const timesOf = async (ask) => (await ask('workers')).answer.workers.map((worker) => [worker.name, worker.active_at !== null]);
+    assert.deepEqual(await timesOf(api), [['qlog web-1:77', true]]);
+    assert.deepEqual(await timesOf((await startConsole(['user=colleague'])).api), [['qlog web-1:77', false]]);
+  },
+
+  async 'a paused key is offered its resume, and a schedule its run only with the privilege push'({ api }) {
+    for (const key of ['ann', 'bob']) await fill(queue, 1, 2, key);
+    await sql("SELECT queue_pause('jobs', partition => 'ann'), schedule_set('jobs', 'rare', '1000 days')");
+    assert.deepEqual((await api('keys?queue=jobs')).answer.busiest.map((row) => `${row.partition} ${row.is_paused}`).sort(), ['ann true', 'bob false']);
+    await shows((await open('messages', { queue, key: 'ann' })).getByRole('button', { name: / key$/ }), 'Resume key');
+
+    await sql("CREATE ROLE manager LOGIN; SELECT queue_grant('jobs', 'manager', 'manage')");
+    atEnd(() => sql('DROP OWNED BY manager; DROP ROLE manager'));
+    const rightsOf = async (ask) => (await ask('tasks')).answer.schedules.map((row) => [row.may_change, row.may_run]);
+    assert.deepEqual([await rightsOf(api), await rightsOf((await startConsole(['user=manager'])).api)], [[[true, true]], [[true, false]]]);
+  },
+
+  async 'Cancel job stops the job of a live runner and of a handler, whose rows do not commit'({ act }) {
+    await sql(`CREATE TABLE done (n int); SELECT queue_create('jobs', '{"lease": "3 s"}'), queue_create('handled');
+      CREATE FUNCTION public.work(n jsonb) RETURNS void LANGUAGE sql AS $$INSERT INTO public.done VALUES (n::int); SELECT pg_sleep(3600) WHERE n::int = 3$$`);
+    atEnd(() => sql('DROP FUNCTION public.work; DROP TABLE done'));
+    await sql("SELECT handler_set('handled', 'public.work')");
+    const started = Promise.withResolvers();
+    const runner = new Runner({}, {
+      async jobs({ db, payload, signal }) {
+        await db.query('INSERT INTO done VALUES ($1)', [payload]);
+        if (payload !== 1) return;
+        started.resolve();
+        await once(signal, 'abort');
+      },
+    });
+    const running = runner.run();
+    atEnd(() => Promise.all([runner.stop(), running]));
+    await fill(queue, 1, 1);
+    await fill('handled', 3, 3);
+    await started.promise;
+    await becomes(() => sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'"), '1');
+
+    // Each has one slot, so the next job runs only once the cancelled one has stopped.
+    for (const [name, next] of [[queue, 2], ['handled', 4]]) {
+      assert.equal((await act({ kind: 'delete', target: { filter: { queue: name, state: 'leased' } } }, 1)).touched, 1);
+      await fill(name, next, next);
+    }
+    await becomes(states, '');
+    await becomes(() => sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep' OR state = 'idle in transaction'"), '0');
+    assert.equal(await sql('SELECT n FROM done ORDER BY n'), '2 4');
   },
 
   async 'the worst finding comes first, and old figures are not called live'() {
@@ -223,6 +291,11 @@ run({
     await link(page, /^[0-9a-f-]{36}$/).click();
     await shows(page.locator('tbody tr'), 'dead jobs 61');
 
+    await go(page, 'find', { text: await sql('SELECT flow_id FROM job_flows') });
+    await panel(page, 'Flow').waitFor();
+    await becomes(() => page.locator('[aria-busy]').count(), 0);
+    assert.doesNotMatch(await page.locator('main').innerText(), /No job was found/);
+
     await sql('CALL job_upkeep()');
     await go(page, 'queue', { queue: odd('q') });
     await shows(page.locator('.findings'), /1 flow is held, because a member has failed/);
@@ -234,6 +307,7 @@ run({
     await sql('CREATE ROLE nobody LOGIN');
     const stranger = await open('flows', {}, { at: await startConsole(['user=nobody']) });
     for (const [view, params, wanted] of [['flows', {}, /sees no flow/], ['find', { text: id }, /No job was found/], ['finished', { queue }, /no such queue/],
+      ['long-jobs', { queue: 'job' }, /no such queue.*takes a whole name/],
       ['workers', {}, /Without pg_monitor.*No worker is connected/]]) {
       await go(stranger, view, params);
       await shows(stranger.locator('main'), wanted);

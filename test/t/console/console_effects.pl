@@ -16,6 +16,10 @@ my $node = QlogNode->started('main', conf => [ 'fsync = off', 'max_connections =
 my $standby = QlogNode->new('standby');
 
 $node->sql('create extension qlog_jobs');
+$node->sql('create database deserted');
+$node->safe_psql('deserted', q{
+	create extension qlog; set application_name = 'mailer';
+	select queue_push_batch('mail', '{1, 2, 3}'::text[]); select from queue_pop('mail', lease => '1 h')});
 $node->backup('base');
 $standby->init_from_backup($node, 'base', has_streaming => 1);
 $standby->start;
