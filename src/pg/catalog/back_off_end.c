@@ -11,6 +11,7 @@
 
 #include "core/delivery/rate.h"
 
+/* The end of a pause that waits for the commit. */
 typedef struct End
 {
 	SubTransactionId subtransaction;
