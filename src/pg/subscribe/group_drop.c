@@ -94,7 +94,10 @@ qlog_group_drop(QlogName queue, QlogName name, bool force)
 	}
 	comes_and_goes = group.queue.options.value[QC_OPT_AUTO_SUBSCRIBE] != 0;
 
-	/* The default group is not short-lived, and has the backlog of a queue that nobody has read yet. */
+	/*
+	 * The default group is not short-lived, and has the backlog of a queue that nobody has read
+	 * yet.
+	 */
 	must_be_finished = !force && (!comes_and_goes || name.len == 0);
 
 	/* This is read first, so that COMMIT notices each message that the scan can miss. */

@@ -77,7 +77,7 @@ if ($has_proxy)
 {
 	my (undef, $lease) = two_leased($router);
 
-	is($router->sqlstate("select queue_ack($lease)"), '22004', 'the router 1.1 sends NULL for omitted ids, which an updated node refuses');
+	is($router->sqlstate("select queue_reject($lease)"), '22004', 'the router 1.1 sends NULL for omitted ids, which an updated node refuses');
 	$router->sql('alter extension qlog_router update');
 	omitted_ids_mean_all($router, 'the router');
 	null_is_refused($router, 'the router');

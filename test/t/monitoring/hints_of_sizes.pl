@@ -36,8 +36,8 @@ subtest 'copies_need_memory' => sub {
 
 	my ($setting, $size) = hint_of('copies_need_memory') =~ /superuser set ([\w.]+) to at least (\d+MB) and restart/;
 
-	is(join(' ', map { ceiling_of($_) } $node, $standby), '24MB 5MB', 'a monitor sees the ceiling of each server');
 	ok($standby->poll_sql("select error ~ '$setting' from qlog_stat_follower"), 'the small standby cannot follow');
+	is(join(' ', map { ceiling_of($_) } $node, $standby), '24MB 5MB', 'a monitor sees the ceiling of each server');
 	harmless('raising its ceiling', sub { restart_with($standby, $setting, $size) });
 	is(ceiling_of($standby), $size, 'it has the size of the hint');
 	produces_ok();

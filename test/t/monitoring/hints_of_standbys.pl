@@ -174,6 +174,8 @@ subtest "standby_lacks_queues: qlog's directory is that of another cluster" => s
 	harmless(
 		'that',
 		sub {
+			# A guard that is still in its term would log an entry after the last checkpoint, and a standby cuts that off (F1).
+			$node->sql('checkpoint');
 			$_->stop foreach $node, $standby;
 			replace_with_copy($standby->qlog_dir, $node->qlog_dir);
 			$_->start foreach $node, $standby;

@@ -30,6 +30,8 @@ class Runner {
    * @param {import('..').RunnerOptions} [options]
    */
   constructor(config, handlers, options = {}) {
+    // Debian's Node.js lacks this class, and a runner would retry the resulting error for ever.
+    if (typeof Iterator === 'undefined') throw new Error('qlog-pg needs Node.js 26');
     refuseCallerAsConfig(config);
     const settings = toSettings(config, handlers, options);
     const schedules = toSchedules(options.schedules ?? []);

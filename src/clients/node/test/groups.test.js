@@ -84,7 +84,7 @@ async function steer(client, group) {
   assert.deepEqual(await deadLetters(client, queue, { group }), []);
 }
 
-runTests({
+const tests = {
   async 'each function takes a group in each library'() {
     const pool = new Pool();
     const knex = require('knex')({ client: 'pg', connection: {} });
@@ -329,7 +329,11 @@ runTests({
     const [queue, asTenant] = [await sharedQueue(), { create: true, config: TENANT }];
     await sql("SELECT qlog.queue_grant($1, 'tenant', 'pop')", queue);
     await push(db, queue, 1);
-    assert.deepEqual((await serve(queue, 'billing', asTenant)).seen, [1]);
+    const subscribe = `EXECUTE ON FUNCTION ${process.env.QLOG_SCHEMA}.queue_subscribe`;
+    await asAdmin(`REVOKE ${subscribe} FROM PUBLIC`);
+    const billing = serve(queue, 'billing', asTenant);
+    await billing.finally(() => asAdmin(`GRANT ${subscribe} TO PUBLIC`));
+    assert.deepEqual((await billing).seen, [1]);
     await assert.rejects(serve(queue, 'audit', asTenant), { code: '42704', message: /audit/ });
     await ensureQueue(db, queue, { autoSubscribe: true });
     assert.deepEqual((await serve(queue, 'audit', asTenant)).seen, [1]);
@@ -402,4 +406,7 @@ runTests({
     await pushBatch(db, queue, [1, 2]);
     await assert.rejects(serve(queue, 'billing', { timeout: '3 s' }), /held back by rate_limit/);
   },
-});
+};
+
+// One test revokes a function from everybody for a moment, so they run one at a time.
+runTests(tests, 1);

@@ -226,6 +226,10 @@ runTests({
     await assert.rejects(jobReschedule(db, queue, id, { at: new Date(), delay: '1 s' }), /either/);
     assert.throws(() => new Runner({}, { q: { handler: ignore, create: 'yes' } }), /an object/);
     assert.throws(() => new Runner({}, { q: ignore }, { onDeath: 1 }), /onDeath must be/);
+    const { Iterator } = globalThis;
+    delete globalThis.Iterator;
+    assert.throws(() => new Runner({}, { q: ignore }), /needs Node.js 26/);
+    globalThis.Iterator = Iterator;
     const twice = defineQueue('q').handler(ignore);
     assert.throws(() => new Runner({}, [twice, twice]), /two handlers/);
     const wrong = { [`${queue} new`]: { handler: ignore, create: { retryLimt: 1 } } };

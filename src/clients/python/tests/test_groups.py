@@ -345,7 +345,14 @@ class Runners(libraries.Library):
         tenant = "options='-c role=tenant'"
         sql("SELECT qlog.queue_grant(%s, 'tenant', 'pop')", self.queue)
         self.push(1)
-        self.drain(self.service("billing", True, tenant))
+        subscribe = f"EXECUTE ON FUNCTION {os.environ['QLOG_SCHEMA']}.queue_subscribe"
+        database = os.environ["PGDATABASE"]
+        with psycopg.connect(os.environ["QLOG_ADMIN"], dbname=database, autocommit=True) as admin:
+            admin.execute(f"REVOKE {subscribe} FROM PUBLIC")
+            try:
+                self.drain(self.service("billing", True, tenant))
+            finally:
+                admin.execute(f"GRANT {subscribe} TO PUBLIC")
         with pytest.raises(psycopg.errors.UndefinedObject, match="audit"):
             self.drain(self.service("audit", True, tenant))
         ensure_queue(_db, self.queue, auto_subscribe=True)

@@ -212,6 +212,7 @@ def test_mistakes():
         Runner("", [Handler(print)])
     with pytest.raises(TypeError, match="must be a connection string, not a Connection"):
         Runner(_db, {queue: print})
+    assert Runner(None, {queue: lambda job: job.payload + 1}).run_job(None, queue, 1) == 2
     with pytest.raises(psycopg.Error, match="retry_limt"):
         Runner("", {queue: Handler(print, create={"retry_limt": 1})}).run()
 

@@ -10,10 +10,11 @@ const CREATE = `
   SELECT qlog.queue_create($1::text, $2::jsonb, true)::text AS created, ${GUARD_OFF}
   WHERE NOT EXISTS (SELECT FROM qlog.qlog_queues WHERE queue = $1::text)`;
 
-// For any other role, the first pop finds the group, or says what is missing.
+// For any other role, the first pop finds the group, or says what is missing. This is a statement
+// of its own, because PostgreSQL checks the right to execute a function that it will not call.
+const MAY_SUBSCRIBE = "SELECT WHERE qlog.has_queue_privilege($1::text, 'manage')";
 const SUBSCRIBE = `
-  SELECT qlog.queue_subscribe($1::text, $2::text, 'oldest')::text AS added, ${GUARD_OFF}
-  WHERE qlog.has_queue_privilege($1::text, 'manage')`;
+  SELECT qlog.queue_subscribe($1::text, $2::text, 'oldest')::text AS added, ${GUARD_OFF}`;
 
 const UNAPPLIED = `
   SELECT key FROM qlog.qlog_queues, jsonb_each_text($2::jsonb),
@@ -32,6 +33,7 @@ const UNAPPLIED = `
  */
 async function subscribe(statements, queue, group) {
   if (!group) return false;
+  if ((await statements.queryPatiently(MAY_SUBSCRIBE, [queue])).length === 0) return false;
   const [row] = await statements.queryPatiently(SUBSCRIBE, [queue, group]);
   return row?.added === 'true';
 }

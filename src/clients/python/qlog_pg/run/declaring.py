@@ -14,10 +14,10 @@ _UNAPPLIED = f"""
          LATERAL (SELECT options ->> lower(key)) AS stored (kept)
     WHERE queue = {{name}} AND {DIFFERS}"""
 
-# For any other role, the first pop finds the group, or says what is missing.
-_SUBSCRIBE = """
-    SELECT to_json({prefix}queue_subscribe({name}, {group}, 'oldest'))
-    WHERE {prefix}has_queue_privilege({name}, 'manage')"""
+# For any other role, the first pop finds the group, or says what is missing. This is a statement
+# of its own, because PostgreSQL checks the right to execute a function that it will not call.
+_MAY_SUBSCRIBE = "SELECT to_json({prefix}has_queue_privilege({name}, 'manage'))"
+_SUBSCRIBE = "SELECT to_json({prefix}queue_subscribe({name}, {group}, 'oldest'))"
 
 
 def create_missing_queues(state: RunState, statements: OwnStatements) -> None:
@@ -55,7 +55,7 @@ def _subscribe(state: RunState, statements: OwnStatements, queue: str) -> bool:
     runner that has forgotten its group must not run all kept messages again.
     """
     group, prefix = state.settings.group, state.servers.features.prefix
-    if not group:
+    if not group or not statements.value(_MAY_SUBSCRIBE.format(prefix=prefix, name=literal(queue))):
         return False
     subscribe = _SUBSCRIBE.format(prefix=prefix, name=literal(queue), group=literal(group))
     return bool(statements.value(unguarded(subscribe)))
