@@ -119,6 +119,7 @@ sub start_rails
 {
 	my ($name, $task) = @_;
 	local $ENV{TEST_INPUTS} = $released;
+	local $QlogRails::PAGE = -e "$released/doc/howto/rails.md" ? 'rails' : 'ruby';
 	my $app = QlogRails->new('app/jobs/write_job.rb' => slurp_file("$dir/write_job.rb"));
 
 	$app->append('Rakefile', "task(rounds: :environment) { WriteJob.take_part }\n");
