@@ -52,7 +52,7 @@ fi
 if [[ $cases == *worker* ]]; then
   ../lib/node.sh || exit 1
   npm install --silent --no-audit --ignore-scripts --install-links --prefix "$private" \
-    pg@8 graphile-worker@0.17.3 bullmq@6.9.0 pg-boss@12.40.0 ioredis@5 "$top/src/clients/node" || exit 1
+    pg@8 graphile-worker@0.18.1 bullmq@6.9.14 pg-boss@12.45.0 ioredis@6 "$top/src/clients/node" || exit 1
   [[ $cases != *steps* ]] || npm install --silent --no-audit --ignore-scripts --install-links --prefix "$private" @dbos-inc/dbos-sdk@5.3.0 || exit 1
   chmod -R a+rX "$private"
 fi
@@ -66,7 +66,7 @@ if [[ $cases == *brokers* || $cases == *producers* ]]; then
   [ -n "${QLOG_BROKERS:-}" ] || ./get_brokers.sh "$private/brokers" || exit 1
   ../lib/node.sh || exit 1
   npm install --silent --no-audit --ignore-scripts --install-links --prefix "$private" \
-    pg@8 nats@2 amqplib@0.10 ioredis@5 "$top/src/clients/node" && chmod -R a+rX "$private" || exit 1
+    pg@8 nats@2 amqplib@2 ioredis@6 "$top/src/clients/node" && chmod -R a+rX "$private" || exit 1
 fi
 
 if [[ " $cases " = *" console "* ]]; then
