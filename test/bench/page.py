@@ -326,17 +326,8 @@ def shape_blocks() -> dict[str, str]:
                    "if each writes only an empty record to the WAL.")}
 
 
-def processors_block(usual: str) -> str:
-    """Name the cases of a run that was continued on another processor than that under "Method"."""
-    others: dict[str, list[str]] = {}
-    for case, setup in sorted(SETUPS.items()):
-        if setup["cpu"] != usual:
-            others.setdefault(setup["cpu"], []).append(f"`{case}`")
-    return " ".join(f"These cases ran on the processor \"{cpu}\" instead: {', '.join(cases)}." for cpu, cases in others.items())
-
-
 def call_blocks() -> dict[str, str]:
-    setup, steady = SETUPS["push"], RESULTS["steady"]
+    setup, steady = RESULTS["setup"], RESULTS["steady"]
     commits = " and at ".join(sorted({each["commit"] for each in SETUPS.values()}))
     absent = [name for name, side in (("pgmq", "pgmq"), ("PgQue", "pgque"), ("Redis", "redis")) if side not in RESULTS["push 1"]]
     redis = f", Redis {setup['redis']}" if "redis" in setup else ""
@@ -347,7 +338,6 @@ def call_blocks() -> dict[str, str]:
                   f"The systems took turns. Each ran {setup['reps']} times for {setup['secs']} s, after a second of warming up."
                   + trial_warning(setup)
                   + "".join(f" {name} was not at hand and is left out." for name in absent)),
-        "processors": processors_block(setup["cpu"]),
         "layouts": table(["pushes to", "vs. the table"], ([label, against(at, side, "table")] for label, at, side in LAYOUTS)),
         "interface": pairs(INTERFACE),
         "steady": table(["figure", "qlog", "table"],
