@@ -10,12 +10,12 @@ use Lint;
 use List::Util qw(sum);
 
 # Raise or add a ceiling only by lowering another. This sum may fall, but never rise.
-my $ALL_CEILINGS = 63996;
+my $ALL_CEILINGS = 63991;
 
 my %ceilings = (
 	'README.md' => 927,
 	'doc/README.md' => 227,
-	'doc/benchmarks.md' => 1926,
+	'doc/benchmarks.md' => 1921,
 	'doc/changelog.md' => 654,
 	'doc/concepts.md' => 571,
 	'doc/howto/celery.md' => 1106,
