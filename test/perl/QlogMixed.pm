@@ -115,6 +115,8 @@ sub _busy
 		"select queue_seek('busy', '$group', to_time => now() - interval '1 s')", "select queue_cancel_delayed('busy')",
 		"select queue_set('busy', 'retry_limit', '" . _any(1, 2) . "')");
 
+	# Another client's seek may end the lease at any time. An ack beside a row must then fail.
+	$lease_end = 0;
 	return _ask(join ';', 'begin', _any('', 'insert into noise values (1)'), _any('', '', 'set local synchronous_commit = off'),
 		rand() < 0.1 ? _any(@rare) : _any(@often), _any(('commit') x 5, 'rollback'));
 }
