@@ -49,11 +49,12 @@ sub _any { return $_[ rand @_ ]; }
 # The first row of the last statement, or nothing. The client ends with its connection.
 sub _ask
 {
-	my $result = $wire->query($_[0]);
+	my ($query, %options) = @_;
+	my $result = $wire->query($query);
 
 	POSIX::_exit(0) if $result->{closed} || ($result->{error} // '') =~ /^57P/;
 	return @{ $result->{rows}[-1] // [] } unless $result->{error};
-	my $expired = $result->{error} eq 'QL001' && time >= $lease_end;
+	my $expired = $result->{error} eq 'QL001' && ($options{may_miss} || time >= $lease_end);
 
 	_note('error', $result->{error}, $result->{message}) unless $expired || $result->{error} =~ /^(?:40|42704|55006)/;
 	$wire->query('rollback');
@@ -116,9 +117,8 @@ sub _busy
 		"select queue_set('busy', 'retry_limit', '" . _any(1, 2) . "')");
 
 	# Another client's seek may end the lease at any time. An ack beside a row must then fail.
-	$lease_end = 0;
-	return _ask(join ';', 'begin', _any('', 'insert into noise values (1)'), _any('', '', 'set local synchronous_commit = off'),
-		rand() < 0.1 ? _any(@rare) : _any(@often), _any(('commit') x 5, 'rollback'));
+	return _ask(join(';', 'begin', _any('', 'insert into noise values (1)'), _any('', '', 'set local synchronous_commit = off'),
+		rand() < 0.1 ? _any(@rare) : _any(@often), _any(('commit') x 5, 'rollback')), may_miss => 1);
 }
 
 # ------------------------------------------------------------------------------------------------
