@@ -184,13 +184,18 @@ run({
 
   async 'a statement has a timeout, and one that the page has left is cancelled'() {
     await fill(queue, 1, 1);
+
+    // This timeout outlasts the test, so that only a cancel can end the statements.
+    const patient = await startConsole(['--timeout=3600']);
     const other = await connect();
     await other.query('BEGIN; LOCK qlog_leases');
-    const waiting = () => sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'");
-    const left = await open('queue', { queue });
-    await becomes(waiting, '1');
+    const waiting = (text) => sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query ~ $1", text);
+
+    // Several panels wait for the lock, and the one with the list of leases asks last.
+    const left = await open('queue', { queue }, { at: patient });
+    await becomes(() => waiting('AS leases WHERE'), '1');
     await link(left, 'Options').click();
-    await becomes(waiting, '0');
+    await becomes(() => waiting(''), '0');
 
     const impatient = await startConsole(['--timeout=0.2']);
     await becomes(async () => (await impatient.api('leases?queue=jobs')).answer.title, 'The statement took too long');
