@@ -42,6 +42,9 @@ foreach my $case ([ 'is full', q{queue_pause('onward', 'push'), queue_reset('onw
 	is($db->value(q{select count(*) from qlog_messages where state <> 'dead' and attempt <= 1}), 1, "after a notice, a push costs no attempt if the queue $cause");
 	$db->value("select $change");
 }
+
+# The refused job must be done first, or the last pop might get that one.
+$node->wait_until(sub { $db->value(q{select 1 from qlog_messages where queue = 'onward'}) }, 'the refused job');
 $db->value(q{select queue_push('payments', '96')});
 $node->poll_sql(q{select count(*) = 1 from pg_stat_activity where wait_event = 'PgSleep'});
 kill 'TERM', -$worker->{KIDS}[0]{PID};
