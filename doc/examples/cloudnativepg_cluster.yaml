@@ -2,7 +2,7 @@
 # Kubernetes with the feature ImageVolume. The manifest has never been run by the operator. Build the image like this:
 #
 #   make extension-image    # or with ENGINE=docker, or another BASE=...
-#   podman push qlog-extension registry.example.com/qlog-extension:3.0.0-18
+#   podman push qlog-extension registry.example.com/qlog-extension:4.0.0-18
 #
 # It is built for the newest PostgreSQL 18 on Debian 13. The cluster's image needs the same major version, Debian release
 # and architecture, and at least that minor version. The image has neither qlog's programs nor the extension pgmq.
@@ -40,5 +40,5 @@ spec:
     extensions:
       - name: qlog
         image:
-          reference: registry.example.com/qlog-extension:3.0.0-18
+          reference: registry.example.com/qlog-extension:4.0.0-18
         ld_library_path: [system]  # for LMDB

@@ -6,7 +6,7 @@ jobs:
     runs-on: ubuntu-24.04
     services:
       postgres:
-        image: ghcr.io/example/postgres-qlog-dev:3.0.0-18
+        image: ghcr.io/example/postgres-qlog-dev:4.0.0-18
         env:
           POSTGRES_PASSWORD: test
         ports:

@@ -9,6 +9,6 @@
  * Unlike the extension's version, this includes the number of the patch release. The Makefile
  * copies it into the scripts, and "make begin-version" raises it.
  */
-#define QC_THIS_RELEASE "3.0.0"
+#define QC_THIS_RELEASE "4.0.0"
 
 #endif							/* QC_BASE_RELEASE_H */

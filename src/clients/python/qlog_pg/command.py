@@ -23,7 +23,7 @@ from .run.signals import stop_even_if_blocked
 from .runner import Runner
 from .time.durations import as_seconds
 
-THIS_RELEASE = "3.0.0"  # A copied package has no metadata to read it from.
+THIS_RELEASE = "4.0.0"  # A copied package has no metadata to read it from.
 EXIT_PATIENCE = 3  # seconds after the runner's end
 CLEAN_UP_PATIENCE = 5  # further seconds, for the application's atexit handlers
 

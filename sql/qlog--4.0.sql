@@ -1,4 +1,4 @@
--- qlog 3.0: all objects of a new installation. qlog--2.0--3.0.sql brings an existing one to the same state.
+-- qlog 4.0: all objects of a new installation. qlog--3.0--4.0.sql brings an existing one to the same state.
 --
 -- These are C functions and plain views over them, in one schema. Nothing here runs with more rights than the caller's.
 -- The functions check the privileges on queues themselves, so most are open to PUBLIC. Where EXECUTE is granted to PUBLIC in so many
