@@ -38,7 +38,7 @@
 	X(INTERRUPTED, "interrupted") \
 	X(INTERNAL, "internal error")
 
-typedef enum QcStatus
+typedef enum [[nodiscard]] QcStatus
 {
 #define QC_STATUS_ENUM(name, text) QC_##name,
 	QC_STATUS_LIST(QC_STATUS_ENUM)

@@ -198,7 +198,7 @@ archive_raise(const QlogTraceFile *file, int rc)
 {
 	QcError		err;
 
-	qc_error_sys(&err, rc, archive_path(file->number), "could not read file");
+	(void) qc_error_sys(&err, rc, archive_path(file->number), "could not read file");
 	qlog_report(ERROR, &err, "could not read traces");
 }
 

@@ -96,7 +96,7 @@ retention_find_edges(QlogWorker *worker, QcRetainStep *step, uint64 seq)
 			written = true;
 			if (!retention_find_edge(edges[k], note))
 			{
-				qc_error_set(&err, QC_DAMAGED, "partition %llu", (unsigned long long) note->partition);
+				(void) qc_error_set(&err, QC_DAMAGED, "partition %llu", (unsigned long long) note->partition);
 				qlog_worker_error(worker, &err, "could not look at the age of messages");
 			}
 		}
