@@ -28,7 +28,7 @@
 #include "core/dir/site.h"
 
 /* Every release that stores anything which the one before cannot read takes the next number. */
-#define QC_DIR_VERSION 9
+#define QC_DIR_VERSION 10
 
 #define QC_RMGR_ID_DEFAULT 128	/* and the only id of a directory of version 1 */
 #define QC_RMGR_ID_MAX 255
