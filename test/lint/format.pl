@@ -76,12 +76,49 @@ sub foreign_types
 	return keys %found;
 }
 
+# pg_bsd_indent knows neither attributes nor the fixed type of an enum. So each becomes part of the name beside it, and
+# an attribute on a line of its own becomes a comment. Returns the text, the stand-ins that are types, and a function that undoes this.
+sub hide_c23
+{
+	my ($text) = @_;
+	my $attribute = qr/\[\[[a-z_][\w:, ]*(?:\([^\n]*?\))?\]\]/;
+	my $attributes = qr/$attribute(?: $attribute)*/;
+	my (%hidden, @types);
+
+	# A stand-in is as long as what it hides, so that the columns stay.
+	my $hide = sub {
+		my ($original, $format) = @_;
+		my $name = 'Z' . keys(%hidden) . 'z';
+		$format //= '%s';
+		$name .= '_' while length(sprintf $format, $name) < length $original;
+		$hidden{ sprintf $format, $name } = $original;
+		return sprintf $format, $name;
+	};
+
+	$text =~ s/\benum \K((?:$attributes )?(?:\w+ )?: \w+(?: \w+)*)(?=\s*[{;])/$hide->($1)/ge;
+	$text =~ s/\b(?:enum|struct|union) \K($attributes(?: \w+)?)/$hide->($1)/ge;
+	$text =~ s/^\t*\K($attributes)(?=;$)/$hide->($1)/gme;
+	$text =~ s{^\t*\K($attributes)$}{$hide->($1, '/* %s */')}gme;
+	$text =~ s/(\w+ $attributes)(?=[,;)]| =)/$hide->($1)/ge;
+
+	# In front of a declaration, the stand-in takes the place of the first word, and counts as a type.
+	$text =~ s/($attributes \w+)/push @types, $hide->($1); $types[-1]/ge;
+	return (
+		$text, \@types,
+		sub {
+			my ($formatted) = @_;
+			$formatted =~ s/\Q$_\E/$hidden{$_}/ foreach keys %hidden;
+			return $formatted;
+		});
+}
+
 # The formatted text of a file, and what pg_bsd_indent had to say. It does not know compound
 # literals, so those on one line pass as calls.
 sub formatted
 {
 	my ($file) = @_;
-	my $text = slurp($file);
+	my ($text, $stand_ins, $unhide) = hide_c23(slurp($file));
+	my @more_types = map { "-T$_" } @$stand_ins;
 
 	$text =~ s/\((\w+)\) \{([^{}\n]*)\}/literal_$1_($2)/g;
 
@@ -89,7 +126,7 @@ sub formatted
 	$text =~ s/\b(char\s+)text\[/$1tExT[/g;
 	spew("$dir/in", $text);
 	my $types = $file =~ m{^src/pg/} ? 'types.pg' : 'types';
-	my $says = `pg_bsd_indent @options -U$dir/$types $dir/in $dir/out 2>&1`;
+	my $says = `pg_bsd_indent @options @more_types -U$dir/$types $dir/in $dir/out 2>&1`;
 	return (slurp($file), $says) if $? != 0 || $says;
 
 	$text = slurp("$dir/out");
@@ -100,7 +137,7 @@ sub formatted
 
 	# As pgindent does: one space before the star of a return type on its own line.
 	$text =~ s/^(\w+(?: \w+)*)[ \t]+(\*+)$/$1 $2/gm;
-	return (indent_initializers($text), '');
+	return ($unhide->(indent_initializers($text)), '');
 }
 
 # The lines that continue the initializer of a local variable are left in the column of the
