@@ -25,7 +25,7 @@ START_SECONDS = 1.0
 def read_lines():
     """Return the file of each function, and for each room the number of its lines and of those that ran."""
     file_of, lines, ran = {}, Counter(), Counter()
-    for record in subprocess.check_output(["llvm-cov", "export", "-format=lcov", *MEASURED], text=True).split("end_of_record")[:-1]:
+    for record in subprocess.check_output(["llvm-cov-22", "export", "-format=lcov", *MEASURED], text=True).split("end_of_record")[:-1]:
         file = os.path.relpath(re.search(r"^SF:(.*)", record, re.MULTILINE)[1])
         if not file.startswith("src/"):
             continue
@@ -41,7 +41,7 @@ def write_counted_source():
     """llvm-cov writes each file below its absolute path, of which only the part behind src is kept."""
     shutil.rmtree(RESULTS / "lines", ignore_errors=True)
     with tempfile.TemporaryDirectory() as scratch:
-        subprocess.run(["llvm-cov", "show", f"-output-dir={scratch}", *MEASURED], check=True)
+        subprocess.run(["llvm-cov-22", "show", f"-output-dir={scratch}", *MEASURED], check=True)
         shutil.move(f"{scratch}/coverage{Path.cwd()}/src", RESULTS / "lines")
 
 
@@ -80,7 +80,7 @@ def choose_tests(reached, seconds):
 def main():
     # The mutants reach their branches through deliberate faults.
     paths = [path for path in sorted(RESULTS.glob("profiles/*/*.proftext")) if path.stem != "sim_mutants" and path.stat().st_size > 0]
-    subprocess.run(["llvm-profdata", "merge", "-sparse", "-o", MERGED, *paths], check=True)
+    subprocess.run(["llvm-profdata-22", "merge", "-sparse", "-o", MERGED, *paths], check=True)
     write_counted_source()
 
     file_of, lines, ran = read_lines()

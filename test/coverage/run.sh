@@ -9,8 +9,8 @@
 # and would be lost with each server that a test kills.
 set -u
 cd "$(dirname "$0")/../.." || exit 1
-test/lib/deps.sh only llvm || exit 1
-export TEST_PROFILES=$PWD/build/coverage/profiles CC=clang
+test/lib/deps.sh only llvm-22 || exit 1
+export TEST_PROFILES=$PWD/build/coverage/profiles CC=clang-22
 status=0
 
 if [ $# -eq 0 ]; then
@@ -31,5 +31,5 @@ done
 [ ${#programs[@]} -eq 0 ] || COVERAGE=single test/run "${programs[@]}" || status=1
 [ ${#servers[@]} -eq 0 ] || COVERAGE=atomic test/run "${servers[@]}" || status=1
 
-make -s CC=clang DEBUG=1 COVERAGE=atomic all && test/coverage/report.py || status=1
+make -s CC=clang-22 DEBUG=1 COVERAGE=atomic all && test/coverage/report.py || status=1
 exit "$status"

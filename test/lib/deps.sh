@@ -54,7 +54,6 @@ find_pg_version() {
 
 # Sets $packages; false as above.
 find_packages() {
-  local clang
   [ "$kind" != only ] || { pg_version= packages=("${more[@]}"); return 0; }
   find_pg_version || return
   packages=(${pg_version:+postgresql-$pg_version postgresql-server-dev-$pg_version}
@@ -65,9 +64,7 @@ find_packages() {
   # From PostgreSQL 16 on it comes with PostgreSQL, in a version that formats otherwise; where there is none, lint skips it.
   ! { dpkg-query -W pg-bsd-indent || apt-cache show pg-bsd-indent; } >/dev/null 2>&1 || packages+=(pg-bsd-indent)
   [ "$kind" = test ] || return 0
-  clang=$(number_in clang clang-)
-  [ -n "$clang" ] || return
-  packages+=(clang "libclang-rt-$clang-dev" libc6-dbg python3 python3-psycopg spin tcc valgrind pgbouncer)
+  packages+=(clang-22 libclang-rt-22-dev libc6-dbg python3 python3-psycopg spin tcc valgrind pgbouncer)
   packages+=(${pg_version:+postgresql-$pg_version-plproxy postgresql-$pg_version-repack})
 }
 
@@ -142,7 +139,7 @@ trap restore_cluster_default EXIT
 
 say "looking for packages (apt-get update)"
 apt update || fail "apt-get update failed"
-find_packages || fail "cannot tell which version of PostgreSQL (or clang) the packages here have"
+find_packages || fail "cannot tell which version of PostgreSQL the packages here have"
 missing=$(missing_packages)
 announce $missing
 began=$SECONDS

@@ -12,7 +12,7 @@ failed=0
 check() {
   local header=${!#} out
   number=$((number + 1))
-  if out=$("$cc" -std=c2x -Wall -Wextra -Werror -fsyntax-only "${@:1:$#-1}" -x c - 2>&1 \
+  if out=$("$cc" -std=c23 -Wall -Wextra -Werror -fsyntax-only "${@:1:$#-1}" -x c - 2>&1 \
     <<<"${prelude}#include \"${header#src/}\""); then
     echo "ok $number - $header compiles alone"
   else

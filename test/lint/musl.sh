@@ -15,13 +15,13 @@ libraries=$(mktemp -d)
 trap 'rm -rf "$libraries"' EXIT
 ln -s /usr/include/{zstd.h,zstd_errors.h,xxhash.h,lmdb.h,linux,gssapi,gssapi.h,unicode} "$libraries"
 mkdir "$libraries/openssl"
-ln -s /usr/include/{,"$(gcc -print-multiarch)"/}openssl/* "$libraries/openssl" 2>/dev/null
+ln -s /usr/include/{,"$(uname -m)-linux-gnu"/}openssl/* "$libraries/openssl" 2>/dev/null
 
-# check NAME ARGUMENT...
+# check NAME ARGUMENT...: without REALGCC, musl-gcc would call Debian's compiler.
 check() {
   local out
   number=$((number + 1))
-  if out=$(musl-gcc -fsyntax-only -Wall -Wextra -Werror -Isrc -isystem "$libraries" "${@:2}" 2>&1); then
+  if out=$(REALGCC=gcc musl-gcc -fsyntax-only -Wall -Wextra -Werror -Isrc -isystem "$libraries" "${@:2}" 2>&1); then
     echo "ok $number - $1 with musl"
   else
     failed=1
@@ -30,9 +30,9 @@ check() {
   fi
 }
 
-check 'the core and qlog_dump compile' -std=c2x src/core/*/*.c src/store/*.c src/bin/*.c
+check 'the core and qlog_dump compile' -std=c23 src/core/*/*.c src/store/*.c src/bin/*.c
 if [ "${1:-}" = all ]; then
-  check 'the extension compiles' -std=gnu2x -D_GNU_SOURCE '-DQLOG_VERSION="0"' -isystem "$("${PG_CONFIG:-pg_config}" --includedir-server)" src/pg/*/*.c
+  check 'the extension compiles' -std=gnu23 -D_GNU_SOURCE '-DQLOG_VERSION="0"' -isystem "$("${PG_CONFIG:-pg_config}" --includedir-server)" src/pg/*/*.c
 fi
 echo "1..$number"
 exit "$failed"

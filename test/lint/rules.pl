@@ -55,7 +55,7 @@ sub wrong_includes
 
 # libc, POSIX and the compiler's vector instructions; no header of PostgreSQL or LMDB can be among them.
 my $libc = qr{<(?:assert|ctype|dirent|errno|fcntl|inttypes|limits|pthread|signal|stdarg|stdatomic
-	|stdalign|stdbool|stddef|stdint|stdio|stdlib|string|time|unistd|getopt|emmintrin|arm_neon|sys/\w+|linux/\w+)\.h>}x;
+	|stdalign|stdbool|stdckdint|stddef|stdint|stdio|stdlib|string|time|unistd|getopt|emmintrin|arm_neon|sys/\w+|linux/\w+)\.h>}x;
 
 rule('core includes libc, xxhash, zstd and itself only',
 	wrong_includes(\@core, qr{^(?:$libc|<xxhash\.h>|<zstd(?:_errors)?\.h>|"core/\w+/\w+\.h")$}));
