@@ -1,4 +1,4 @@
-// The program of test/t/pgmq/316_pgmq_js.pl: node pgmq_js.cjs HOST PORT DATABASE PART
+// The program of test/full/pgmq/316_pgmq_js.pl: node pgmq_js.cjs HOST PORT DATABASE PART
 'use strict';
 
 const assert = require('node:assert/strict');

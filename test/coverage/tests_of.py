@@ -14,7 +14,7 @@ from written_for import tests_written_for
 
 # The first pattern that matches the beginning of a file's name gives its tests.
 BY_NAME = {
-    r"test/t/\w+/(\w+)\.pl": r"tap/\1",
+    r"test/(?:t|full)/\w+/(\w+)\.pl": r"tap/\1",
     r"test/long/(\w+)\.pl": r"long/\1",
     r"test/(unit|fuzz)/((test|fuzz)_\w+)\.c": r"\1/\2",
     r"test/(unit|fuzz|sim|spin)/.*\.(c|h|pml)$": r"\1/",
@@ -65,7 +65,8 @@ def tests_of(file):
     name = file.stem if file.suffix == ".pm" else file.name
     if name == "README.md":
         name = str(file)
-    tests = {f"tap/{test.stem}" for test in Path("test/t").glob("*/*.pl") if re.search(rf"\b{re.escape(name)}\b", test.read_text())}
+    candidates = [*Path("test/t").glob("*/*.pl"), *Path("test/full").glob("*/*.pl")]
+    tests = {f"tap/{test.stem}" for test in candidates if re.search(rf"\b{re.escape(name)}\b", test.read_text())}
     if file.suffix == ".md":
         tests |= {"lint/links", "lint/paths"}
     return tests

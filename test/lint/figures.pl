@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# The model of t/monitoring/figures.pl checks each column of each view, or QlogFigureColumns says why it does not.
+# The model of full/monitoring/figures.pl checks each column of each view, or QlogFigureColumns says why it does not.
 
 use strict;
 use warnings;

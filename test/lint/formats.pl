@@ -76,7 +76,7 @@ if (@ARGV == 2 && $ARGV[0] eq '--record')
 my ($vectors, $header) = map { text_of($_) } $VECTORS, 'src/core/dir/dir.h';
 my $today = formats_of($vectors, $header);
 my @releases = text_of($HISTORY) =~ /^(\d\S*) +clusters /mg;
-my $tests = join '', map { text_of($_) } grep { m{^test/t/} } @tracked;
+my $tests = join '', map { text_of($_) } grep { m{^test/(?:t|full)/} } @tracked;
 my (undef, @superseded) = text_of('doc/changelog.md') =~ /^## (\d+\.\d+\.\d+)/mg;
 
 rule('a format that differs from that of the last release has a new version number, and so has the data directory',

@@ -191,7 +191,7 @@ rule('a static function carries a word of its file or room',
 
 {
 	my %count;
-	my @tests = grep { m{^test/(?:t|long)/} } @tracked;
+	my @tests = grep { m{^test/(?:t|full|long)/} } @tracked;
 
 	# Logs are named without the folder, and test/run lists a test by its number alone.
 	my %key_of = map { $_ => (m{/(?|(\d{3})_\w+|([a-z]\w+))\.pl$})[0] // '' } @tests;

@@ -26,7 +26,7 @@ sub test_exists
 {
 	my ($name) = @_;
 
-	return -f "sql/$name.sql" || any { m{^test/t/\w+/$name\.pl$} } @tracked;
+	return -f "sql/$name.sql" || any { m{^test/(?:t|full)/\w+/$name\.pl$} } @tracked;
 }
 
 my @rows = $table =~ /^\| (`.*)\|$/mg;

@@ -350,7 +350,7 @@ rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse
 # doc/internals/protocol.md: comments cite its rules by name, and it cites tests. No comment names a page that is not there.
 {
 	my (%rule, @unknown, @untested, @dangling);
-	my %place = (unit => 'test/unit/', fuzz => 'test/fuzz/', tap => 'test/t/', long => 'test/long/', regress => 'sql/', isolation => 'test/isolation/specs/', lint => 'test/lint/');
+	my %place = (unit => 'test/unit/', fuzz => 'test/fuzz/', tap => 'test/(?:t|full)/', long => 'test/long/', regress => 'sql/', isolation => 'test/isolation/specs/', lint => 'test/lint/');
 
 	each_line(text_of('doc/internals/protocol.md'), sub {
 		my ($line, $number) = @_;
@@ -364,7 +364,7 @@ rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse
 
 			$stage = $word // '' unless defined $name;
 			push @untested, "doc/internals/protocol.md:$number: no $stage test $name"
-			  if defined $name && $stage ne '' && !grep { m{^\Q$place{$stage}\E(?:\w+/)?\Q$name\E\.} } @tracked;
+			  if defined $name && $stage ne '' && !grep { m{^$place{$stage}(?:\w+/)?\Q$name\E\.} } @tracked;
 		}
 	});
 	foreach my $file (@c)

@@ -1,4 +1,4 @@
-# Like t/clients/181_fuzz_sql.pl, for the functions of qlog_router. Both nodes are databases of the router's own server.
+# Like full/clients/181_fuzz_sql.pl, for the functions of qlog_router. Both nodes are databases of the router's own server.
 #
 # Needs: postgresql-VERSION-plproxy
 

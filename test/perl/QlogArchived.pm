@@ -186,14 +186,14 @@ sub opens_whole
 	return;
 }
 
-# Opens all clusters of the last release. Of an older one, only a full run has each state in each layout.
+# Opens all clusters of the last release. Of an older one, only a release run has each state in each layout.
 sub clusters_open_whole
 {
 	my ($self) = @_;
 	my @clusters = $self->clusters;
 
 	is(scalar @clusters, 10, "$self->{release}: ten clusters are stored");
-	$self->opens_whole($_) foreach $self->is_last || is_full_run() ? @clusters : @USUAL_CLUSTERS;
+	$self->opens_whole($_) foreach $self->is_last || is_release_run() ? @clusters : @USUAL_CLUSTERS;
 	return;
 }
 

@@ -1,4 +1,4 @@
-# QlogFigureColumns: the columns that t/monitoring/figures.pl compares with its model, and why it leaves out the others.
+# QlogFigureColumns: the columns that full/monitoring/figures.pl compares with its model, and why it leaves out the others.
 #
 # test/lint/figures.pl fails for a view or a column that is in none of these lists. The test itself fails for a column
 # of %CHECKED that it has never seen with a value.
@@ -72,7 +72,7 @@ our %UNCHECKED_COLUMNS = (
 	qlog_stat_partitions =>
 	  { map { $_ => 'It needs a commit that does not end, as in the tests of prepared transactions.' } qw(blocked_by_pid blocked_since) },
 	qlog_leases => { holder_addr => 'It needs a connection over TCP, as in t/monitoring/401_holders.pl.' },
-	qlog_blocked_partitions => { memory_needed => 'It needs a full state memory, as in the tests of t/limits.' },
+	qlog_blocked_partitions => { memory_needed => 'It needs a full state memory, as in the tests of full/limits.' },
 	qlog_delayed_messages => { map { $_ => $as_pushed } qw(payload_bytes headers expires_at dedup_id) },
 	qlog_dead_letters => { map { $_ => $as_pushed } qw(payload_bytes headers) },
 	qlog_files => { map { $_ => 'It depends on how far reclaim has come, which the tests of reclaim control.' } qw(records held_by) });

@@ -1,4 +1,4 @@
-# QlogNode: a PostgreSQL server with qlog preloaded, for the tests in test/t.
+# QlogNode: a PostgreSQL server with qlog preloaded, for the TAP tests.
 #
 # It is PostgreSQL::Test::Cluster with three changes. A new cluster keeps fsync on and preloads
 # qlog. It can be killed as a power cut would: postmaster and children in one moment, nobody left

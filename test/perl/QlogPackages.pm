@@ -37,7 +37,7 @@ sub node_test
 # The schema behind the pooler. That of qlog_jobs must not have a dollar sign.
 our $schema = q{"My %s :qlog. $&"};
 
-# Which of the two runs a program gets, unless the run is full: 'direct' or 'pooled'.
+# Which of the two runs a program gets, outside a release run: 'direct' or 'pooled'.
 our $usual_run = 'direct';
 
 my $bouncer;
@@ -73,7 +73,7 @@ sub suite_ok
 	return ok($finished && @results, "$setting: the program succeeds") || diag $output;
 }
 
-# A full run runs a program twice, as a role without special rights: behind a pooler with the extension in a schema that is off the search path
+# A release run runs a program twice, as a role without special rights: behind a pooler with the extension in a schema that is off the search path
 # and needs quotes, and directly. The program's own statements take the schema from QLOG_SCHEMA.
 sub suites_ok
 {
@@ -88,14 +88,14 @@ sub suites_ok
 
 	local $ENV{QLOG_ADMIN} = $node->connstr('postgres') . ' user=' . $node->sql('select current_user');
 	local $ENV{PGUSER} = 'app';
-	if (is_full_run() || $usual_run eq 'pooled')
+	if (is_release_run() || $usual_run eq 'pooled')
 	{
 		local @ENV{qw(PGDATABASE QLOG_SCHEMA PGHOST PGPORT)} = ('pooled', $schema, start_pooler($node, 'app'));
 		suite_ok('pooled', @command);
 		$bouncer->kill_kill(grace => 1);
 		undef $bouncer;
 	}
-	if (is_full_run() || $usual_run eq 'direct')
+	if (is_release_run() || $usual_run eq 'direct')
 	{
 		local @ENV{qw(PGDATABASE QLOG_SCHEMA PGHOST PGPORT)} = ('direct', 'public', $node->host, $node->port);
 		suite_ok('direct', @command);

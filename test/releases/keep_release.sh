@@ -59,12 +59,14 @@ replace_archives() {
   list_archive scripts "test/releases/scripts-$release.tar.xz"
 }
 
-# The clusters and the dump get the tests that those of the previous release have.
+# The clusters and the dump get the tests that those of the previous release have, and take their place in the gate.
 add_tests() {
-  local name
+  local name old
 
   for name in stored dump; do
-    sed "s/\b${previous//./\\.}\b/$release/g" "test/t/releases/${name}_${previous//./_}.pl" >"test/t/releases/${name}_${release//./_}.pl"
+    old=releases/${name}_${previous//./_}.pl
+    sed "s/\b${previous//./\\.}\b/$release/g" "test/t/$old" >"test/t/releases/${name}_${release//./_}.pl"
+    git mv "test/t/$old" "test/full/$old"
   done
 }
 

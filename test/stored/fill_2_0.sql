@@ -11,4 +11,5 @@ INSERT INTO fixture.dedup SELECT 'outlived window', '', 'unfinished', queue_push
 SELECT pg_sleep(0.3);
 
 -- 2.0 is the last release that accepts a retention of 0.
-SELECT pg_temp.make('no retention', '{"retention": "0 s"}'), pg_temp.make('no retention bytes', '{"retention_bytes": 0}');
+SELECT pg_temp.make('no retention', '{"retention": "0 s"}'), pg_temp.make('no retention bytes', '{"retention_bytes": 0}')
+FROM pg_extension WHERE extname = 'qlog' AND extversion = '2.0';

@@ -36,10 +36,17 @@ SELECT 'named wait', replace(queue, 'year of ', ''), job, kind, name, state, res
 FROM fixture.reminders ORDER BY job, recorded_at, kind, name;
 \endif
 \ir look_held_keys.sql
+\ir look_groups.sql
 
 -- From 2.0 on, a dump has the messages of every queue.
 SELECT EXISTS (SELECT FROM qlog_queues WHERE queue = 'paused key') AS with_all_messages \gset
 \if :with_all_messages
 SELECT 'messages', queue, consumer_group, count(*), md5(string_agg(concat_ws('|', partition, message_id, payload, payload_bytes, headers, dedup_id), ' ' ORDER BY message_id))
 FROM qlog_messages WHERE queue NOT LIKE 'last%' GROUP BY queue, consumer_group ORDER BY queue, consumer_group;
+\endif
+
+-- From 3.0 on, a dump has the dedup ids of finished messages.
+SELECT EXISTS (SELECT FROM qlog_queues WHERE queue = 'year of finished ids') AS with_finished_ids \gset
+\if :with_finished_ids
+SELECT 'dedup', queue, queue_push(queue, '"repeated"', partition, dedup_id) = id FROM fixture.dedup WHERE queue = 'year of finished ids';
 \endif

@@ -19,8 +19,8 @@ from shop import make_app
 PATIENCE = int(os.environ["PG_TEST_TIMEOUT_DEFAULT"])
 ADMIN = {**psycopg.conninfo.conninfo_to_dict(os.environ["QLOG_ADMIN"]), "dbname": os.environ["PGDATABASE"]}
 
-IS_FULL_RUN = bool(os.environ.get("QLOG_FULL"))
-slow = pytest.mark.skipif(not IS_FULL_RUN, reason="only in a full run")
+IS_RELEASE_RUN = bool(os.environ.get("QLOG_RELEASE_RUN"))
+slow = pytest.mark.skipif(not IS_RELEASE_RUN, reason="only in a release run")
 
 
 def direct_url(user: str, **more: object) -> str:

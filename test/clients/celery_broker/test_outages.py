@@ -12,7 +12,7 @@ import pytest
 from celery import chain, chord
 from celery.signals import task_received
 from celery.worker.heartbeat import Heart
-from conftest import ADMIN, IS_FULL_RUN, PATIENCE, Shop, direct_url, slow, until
+from conftest import ADMIN, IS_RELEASE_RUN, PATIENCE, Shop, direct_url, slow, until
 from kombu.asynchronous import Hub
 from kombu.asynchronous.semaphore import LaxBoundedSemaphore
 from kombu.exceptions import OperationalError
@@ -57,7 +57,7 @@ def test_restarts_lose_nothing_that_a_calm_twin_runs(shop: Shop, pool: str, acks
         until(lambda: names <= set(shop.runs()) or time.monotonic() > give_up_at)
         return {name.removeprefix(gate) for name in names & set(shop.runs())}
 
-    for wave in range(3 if IS_FULL_RUN else 1):
+    for wave in range(3 if IS_RELEASE_RUN else 1):
         calm, restarted = (run_wave(f"{twin}{wave}", random.Random(f"{SEED} {pool} {wave}")) for twin in ("calm", "restarted"))
         assert len(calm) >= 5
         assert restarted == calm, f"QLOG_SEED={SEED}"

@@ -222,9 +222,9 @@ async function tryTable(take, { options, grant, differs } = {}) {
   }
 }
 
-/** Only a full run repeats the table in the browser. */
+/** Only a release run repeats the table in the browser. */
 async function tryTableAgain(at, setting) {
-  const page = process.env.QLOG_FULL && await open('server', {}, { at, clock: true });
+  const page = process.env.QLOG_RELEASE_RUN && await open('server', {}, { at, clock: true });
   await tryTable((...cell) => (page ? inBrowser(page, ...cell) : byRequests(at, ...cell)), setting);
 }
 

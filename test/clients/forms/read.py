@@ -1,4 +1,4 @@
-"""Prints what the package makes of each line of test/t/clients/560_typed_forms.pl."""
+"""Prints what the package makes of each line of test/full/clients/560_typed_forms.pl."""
 import json
 import sys
 import time

@@ -1,4 +1,4 @@
-"""A worker for t/clients/same_failures.pl with the loop of doc/howto/other-languages.md. The arguments are its queues."""
+"""A worker for full/clients/same_failures.pl with the loop of doc/howto/other-languages.md. The arguments are its queues."""
 
 import sys
 

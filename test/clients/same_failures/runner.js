@@ -1,4 +1,4 @@
-// A runner for t/clients/same_failures.pl. The arguments are its queues.
+// A runner for full/clients/same_failures.pl. The arguments are its queues.
 'use strict';
 
 const { Reject, Runner, Snooze, Unavailable } = require(`${process.env.TEST_INPUTS}/doc/clients/node`);

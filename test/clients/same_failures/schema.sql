@@ -1,4 +1,4 @@
--- The job of t/clients/same_failures.pl. Its payload lists one failure for each run. After the last, it succeeds.
+-- The job of full/clients/same_failures.pl. Its payload lists one failure for each run. After the last, it succeeds.
 CREATE TABLE done (id int);
 CREATE TABLE twice (n int UNIQUE DEFERRABLE INITIALLY DEFERRED);
 CREATE TABLE locked ();

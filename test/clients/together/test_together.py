@@ -1,4 +1,4 @@
-"""Runs cases that combine features, and judges them by model.py. QLOG_FULL runs all cases and all planted faults."""
+"""Runs cases that combine features, and judges them by model.py. QLOG_RELEASE_RUN runs all cases and all planted faults."""
 
 import itertools
 import os
@@ -11,7 +11,7 @@ from plan import Plan
 from trial import Trial
 
 SEED = int(os.environ.get("QLOG_SEED", "1"))
-IS_FULL = bool(os.environ.get("QLOG_FULL"))
+IS_RELEASE_RUN = bool(os.environ.get("QLOG_RELEASE_RUN"))
 CASES = covering(SEED)
 databases = (f"case_{number}" for number in itertools.count())
 
@@ -34,13 +34,13 @@ def test_each_pair_of_features_occurs():
     assert set().union(*map(pairs_of, CASES)) == all_pairs()
 
 
-@pytest.mark.parametrize("case", CASES if IS_FULL else CASES[:3], ids=name_of)
+@pytest.mark.parametrize("case", CASES if IS_RELEASE_RUN else CASES[:3], ids=name_of)
 def test_case(case):
     trial = Trial(Plan(case, SEED), next(databases)).run()
     assert [f"{rule.__name__}: {complaint}" for rule in model.RULES for complaint in rule(trial)] == []
 
 
-@pytest.mark.parametrize("fault, features, rules", PLANTED if IS_FULL else PLANTED[:1], ids=lambda value: value if isinstance(value, str) else "")
+@pytest.mark.parametrize("fault, features, rules", PLANTED if IS_RELEASE_RUN else PLANTED[:1], ids=lambda value: value if isinstance(value, str) else "")
 def test_planted_fault(fault, features, rules):
     trial = Trial(Plan({**PLAIN, **features}, SEED), next(databases), fault).run()
     assert [rule.__name__ for rule in rules if not list(rule(trial))] == []

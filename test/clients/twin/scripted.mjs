@@ -1,4 +1,4 @@
-// A worker for t/clients/950_failure_twin.pl, which describes its jobs: scripted.mjs LIBRARY
+// A worker for full/clients/950_failure_twin.pl, which describes its jobs: scripted.mjs LIBRARY
 import { Runner, StepFailed } from 'qlog-pg';
 
 // Each returns the functions that run a text, and read and write the account, through a job's db.

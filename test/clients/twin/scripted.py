@@ -1,4 +1,4 @@
-"""A worker for t/clients/950_failure_twin.pl, which describes its jobs: scripted.py LIBRARY"""
+"""A worker for full/clients/950_failure_twin.pl, which describes its jobs: scripted.py LIBRARY"""
 import asyncio
 import contextlib
 import inspect

@@ -1,4 +1,4 @@
-"""A worker for t/clients/329_worker_twin.pl: worker.py threads|asyncio JOURNAL HOST:PORT..."""
+"""A worker for full/clients/329_worker_twin.pl: worker.py threads|asyncio JOURNAL HOST:PORT..."""
 import asyncio
 import os
 import random

@@ -1,4 +1,4 @@
-# What the pages of the last release leave to their reader. t/releases/last_manual.pl reads this table. A page may have:
+# What the pages of the last release leave to their reader. full/releases/last_manual.pl reads this table. A page may have:
 #
 #   new_server     whether it shows the name of a first log
 #   setup          SQL that a superuser runs first

@@ -1,4 +1,4 @@
-"""Takes part in the rounds of t/releases/rolling_deployment.pl, through files in $ROUNDS."""
+"""Takes part in the rounds of full/releases/rolling_deployment.pl, through files in $ROUNDS."""
 
 import itertools
 import os

@@ -1,6 +1,6 @@
 # frozen_string_literal: true
 
-# The job of a Rails application, and its part in the rounds of t/releases/rolling_deployment.pl.
+# The job of a Rails application, and its part in the rounds of full/releases/rolling_deployment.pl.
 class WriteJob < ActiveJob::Base
   retry_on IOError, wait: 0
 

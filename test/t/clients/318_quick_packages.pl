@@ -15,7 +15,7 @@ my $packages = "$inputs/doc/clients";
 QlogPackages::suite_ok('unit', pytest('python3', 'unit'));
 direct_suite_ok(pytest('python3', 'test_runner.py'));
 
-my $callers = join '', map { slurp_file($_) } glob "$inputs/test/t/*/*.pl $inputs/test/long/*.pl";
+my $callers = join '', map { slurp_file($_) } glob "$inputs/test/{t,full}/*/*.pl $inputs/test/long/*.pl";
 my @files = map { basename($_) } glob "$packages/python/tests/test_*.py $packages/node/test/{,large/}*.test.js";
 
 is(join(' ', grep { $callers !~ /\b\Q$_\E/ } @files), '', 'each file of tests that needs a server is run by a TAP test');

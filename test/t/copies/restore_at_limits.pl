@@ -75,7 +75,7 @@ survives_dump(
 survives_dump(
 	'sizes', 'the largest dead letter',
 	q{select queue_push('large', '1', repeat('k', 255), repeat('d', 1024), to_json(repeat('x', 16 * 1024 * 1024 - 3)))},
-	q{select queue_reject(lease_id, reason => repeat('r', 1024)) from queue_pop('large')}) if is_full_run();
+	q{select queue_reject(lease_id, reason => repeat('r', 1024)) from queue_pop('large')}) if is_release_run();
 
 survives_dump(
 	'options', 'the highest options',

@@ -118,7 +118,7 @@ my @betweens = ([ 'nothing', sub { } ], [ 'a shutdown', sub { $node->restart } ]
 foreach my $delivery (1 .. $spared + 4)
 {
 	my $attempt = charged($delivery);
-	my $between = $betweens[ is_full_run() || $delivery > $spared - @betweens ? $delivery % @betweens : 0 ];
+	my $between = $betweens[ is_release_run() || $delivery > $spared - @betweens ? $delivery % @betweens : 0 ];
 	my $out = fatal(q{select payload::text || ' ' || attempt, 'acked ' || queue_ack(lease_id) from queue_pop('poison 2', consumer_group => 'g')});
 
 	is($out, "1 $attempt|acked 1", "delivery $delivery is attempt $attempt and kills its backend, and $between->[0] follows");

@@ -17,7 +17,7 @@ my @some = ('REGRESS=install queue_create queue_delete consumer_groups queue_see
 
 sub installcheck
 {
-	my $succeeded = IPC::Run::run([ qw(make -s -C), $dir, 'installcheck', is_full_run() ? () : @some ], '<', \undef, '&>', \my $output);
+	my $succeeded = IPC::Run::run([ qw(make -s -C), $dir, 'installcheck', is_release_run() ? () : @some ], '<', \undef, '&>', \my $output);
 
 	return ($succeeded, $output);
 }

@@ -215,7 +215,7 @@ $node->stop;
 # - unread_removed and failed_expired end a day after the removal.
 # - jobs_held, if one follows its advice to wait, ends after a day. jobs/recreated_queue simulates that day.
 # - traces_dropped ends with a restart.
-my $staged = join '', map { slurp_file($_) } glob "$ENV{TEST_INPUTS}/test/t/monitoring/hints_of_*.pl";
+my $staged = join '', map { slurp_file($_) } glob "$ENV{TEST_INPUTS}/test/{t,full}/monitoring/hints_of_*.pl";
 my $reference = slurp_file("$ENV{TEST_INPUTS}/doc/reference/server.md");
 
 # The names in the first column of the reference's table that has this head.
