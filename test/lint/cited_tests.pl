@@ -11,7 +11,7 @@ use lib $FindBin::Bin;
 use Lint;
 use List::Util qw(first uniq);
 
-my @tap_tests = map { m{^test/(?:t/\w+|long)/(\w+)\.pl$} } @tracked;
+my @tap_tests = map { m{^test/(?:t/\w+|full/\w+|long)/(\w+)\.pl$} } @tracked;
 my @other_tests = map { m{^(?:sql|test/(?:unit|fuzz|lint|isolation/specs))/(\w+)\.\w+$} } @tracked;
 my %is_test = map { $_ => 1 } @tap_tests, @other_tests;
 my %name_of_number = map { substr($_, 0, 3) => $_ } grep { /^\d{3}_/ } @tap_tests;
@@ -23,7 +23,7 @@ my $number = qr/(?<![\w.,:-])\d{3}(?!\w|[.,]\d)/;
 my $numbered_name = qr/\b\d{3}_[a-z]\w*/;
 
 # What stands before a test in a path, or in an argument of test/run.
-my $folder = qr{\b(?:tap|long|t/\w+)/};
+my $folder = qr{\b(?:tap|long|(?:t|full)/\w+)/};
 
 # Returns the parts of a page that hold nothing but citations, by line number: lines that begin with "Tests:", and
 # the cells below a heading "test" or "tests".
