@@ -16,6 +16,7 @@
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
 
+#include "pg/base/compat.h"
 #include "pg/catalog/acl.h"
 #include "pg/catalog/extension.h"
 #include "pg/health/last_tick.h"
@@ -98,7 +99,7 @@ qlog_runner_ticks(PG_FUNCTION_ARGS)
 		aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_TABLE, "qlog_ticks");
 	table = table_open(ticks, AccessShareLock);
 	slot = table_slot_create(table, NULL);
-	scan = table_beginscan(table, GetActiveSnapshot(), 0, NULL);
+	scan = table_beginscan(table, GetActiveSnapshot(), 0, NULL QLOG_SINCE_19(0));
 	while (table_scan_getnextslot(scan, ForwardScanDirection, slot))
 	{
 		MemoryContext caller = MemoryContextSwitchTo(of_row);
