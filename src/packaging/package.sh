@@ -68,9 +68,9 @@ step() {
   "${@:2}" >>"$log" 2>&1 || { tail -n 30 "$log"; echo "The whole output is in $log"; exit 1; } >&2
 }
 
-# Builds from the archive, so that a file which the archive lacks is noticed.
+# Builds from the archive, so that a file which the archive lacks is noticed. PGXS ignores the CC of the environment, hence MAKEFLAGS.
 make_deb() {
-  local major suite deb_version=${version/-/\~}
+  local major suite deb_version=${version/-/\~} cc=${CC:-gcc}
   major=$("${PG_CONFIG:-pg_config}" --version | sed 's/^PostgreSQL \([0-9]*\).*/\1/')
   suite=$(. /etc/os-release && echo "${VERSION_CODENAME:-unstable}")
   rm -rf build/deb
@@ -85,7 +85,7 @@ make_deb() {
     fill <src/packaging/debian/control.in >debian/control.in
     sed "s/PGVERSION/$major/g" debian/control.in >debian/control
     step "Installing what the build needs" install_build_depends
-    step "Building qlog $version for PostgreSQL $major, a few minutes" env PG_SUPPORTED_VERSIONS="$major" dpkg-buildpackage --no-sign
+    step "Building qlog $version for PostgreSQL $major, a few minutes" env PG_SUPPORTED_VERSIONS="$major" MAKEFLAGS="CC=${cc// /\\ }" dpkg-buildpackage --no-sign
   )
   rm -rf "build/deb/$name"
   echo "Install it with: sudo apt install" ./build/deb/postgresql-"$major"-qlog_*.deb

@@ -15,13 +15,13 @@ libraries=$(mktemp -d)
 trap 'rm -rf "$libraries"' EXIT
 ln -s /usr/include/{zstd.h,zstd_errors.h,xxhash.h,lmdb.h,linux,gssapi,gssapi.h,unicode} "$libraries"
 mkdir "$libraries/openssl"
-ln -s /usr/include/{,"$(uname -m)-linux-gnu"/}openssl/* "$libraries/openssl" 2>/dev/null
+ln -s /usr/include/{,"$(gcc -print-multiarch)"/}openssl/* "$libraries/openssl" 2>/dev/null
 
 # check NAME ARGUMENT...: without REALGCC, musl-gcc would call Debian's compiler.
 check() {
   local out
   number=$((number + 1))
-  if out=$(REALGCC=gcc musl-gcc -fsyntax-only -Wall -Wextra -Werror -Isrc -isystem "$libraries" "${@:2}" 2>&1); then
+  if out=$(REALGCC=$(command -v gcc-16 || echo gcc) musl-gcc -fsyntax-only -Wall -Wextra -Werror -Isrc -isystem "$libraries" "${@:2}" 2>&1); then
     echo "ok $number - $1 with musl"
   else
     failed=1
