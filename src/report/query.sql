@@ -1,7 +1,7 @@
 -- Prints one JSON object, or the reason why there is none.
 SET search_path = pg_catalog;
 SET jit = off;
-\set oldest 1.11
+\set oldest 3.0
 SELECT count(*) = 0 AS missing, min(extnamespace::regnamespace::text) AS schema,
   bool_or(string_to_array(extversion, '.')::int[] < string_to_array(:'oldest', '.')::int[]) AS outdated
 FROM pg_extension WHERE extname = 'qlog' \gset

@@ -10,6 +10,7 @@
 #include "utils/memutils.h"
 #include "utils/uuid.h"
 
+#include "pg/base/omitted.h"
 #include "pg/base/sqlstates.h"
 #include "pg/base/stop.h"
 #include "pg/catalog/acl.h"
@@ -410,11 +411,7 @@ qlog_ids_or_all(FunctionCallInfo fcinfo, int n, bool allows_null)
 	ArrayType  *ids;
 
 	if (PG_ARGISNULL(n) && !allows_null)
-		ereport(ERROR,
-				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
-				 errmsg("argument \"message_ids\" must not be null"),
-				 errdetail("array_agg() of no rows gives NULL, which must not be taken for all messages."),
-				 errhint("Omit the argument to mean all messages. For a list that may be empty, pass coalesce(..., '{}').")));
+		qlog_refuse_null_ids();
 	if (!qlog_ids_given(fcinfo, n))
 		return false;
 	ids = PG_GETARG_ARRAYTYPE_P(n);

@@ -31,10 +31,8 @@ qlog_omitted_init(void)
 }
 
 bool
-qlog_omits_partition(FunctionCallInfo fcinfo, int n, QlogOmission omission)
+qlog_omits_partition(FunctionCallInfo fcinfo, int n)
 {
-	if (omission == QLOG_OMITTED_IS_NULL)
-		return PG_ARGISNULL(n);
 	if (PG_ARGISNULL(n))
 		ereport(ERROR,
 				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
@@ -45,12 +43,10 @@ qlog_omits_partition(FunctionCallInfo fcinfo, int n, QlogOmission omission)
 }
 
 bool
-qlog_omits_ids(FunctionCallInfo fcinfo, int n, QlogOmission omission)
+qlog_omits_ids(FunctionCallInfo fcinfo, int n)
 {
 	ArrayType  *ids;
 
-	if (omission == QLOG_OMITTED_IS_NULL)
-		return PG_ARGISNULL(n);
 	if (PG_ARGISNULL(n))
 		qlog_refuse_null_ids();
 	ids = PG_GETARG_ARRAYTYPE_P(n);

@@ -13,21 +13,14 @@
 
 #include "fmgr.h"
 
-/* What the declaration of a function passes for an omitted argument. Those before 3.0 pass NULL. */
-typedef enum QlogOmission
-{
-	QLOG_OMITTED_IS_NULL,
-	QLOG_OMITTED_IS_MARKED
-} QlogOmission;
-
 /* Define qlog.omitted, which is read-only. */
 extern void qlog_omitted_init(void);
 
-/* Has the caller left out argument n, a partition? Raises 22004 for a NULL that does not stand for that. */
-extern bool qlog_omits_partition(FunctionCallInfo fcinfo, int n, QlogOmission omission);
+/* Has the caller left out argument n, a partition? Raises 22004 for NULL. */
+extern bool qlog_omits_partition(FunctionCallInfo fcinfo, int n);
 
 /* The same for message_ids. */
-extern bool qlog_omits_ids(FunctionCallInfo fcinfo, int n, QlogOmission omission);
+extern bool qlog_omits_ids(FunctionCallInfo fcinfo, int n);
 
 /* Raise 22004: message_ids is NULL in a call that would otherwise take all messages. */
 extern _Noreturn void qlog_refuse_null_ids(void);

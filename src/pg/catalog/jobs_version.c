@@ -1,6 +1,6 @@
 /*
  * jobs_version.c
- *		The one check of the version of qlog_jobs (jobs_version.h).
+ *		The one check of the version of qlog_jobs, and the errors for outdated extensions (jobs_version.h).
  */
 #include "pg/catalog/jobs_version.h"
 
@@ -24,10 +24,11 @@
 #include "pg/shared/upkeep_call.h"
 
 /* The floor. Raise it when that deletes code, but never above the previous release. */
-#define OLDEST_MAJOR 1
-#define OLDEST_MINOR 8
+#define OLDEST_MAJOR 3
+#define OLDEST_MINOR 0
 
 #define OUTDATED_TEXT "the extension \"qlog_jobs\" is outdated"
+#define OUTDATED_QLOG_TEXT "the extension \"qlog\" is outdated"
 
 /* The extension, as this process has last found it. */
 typedef struct FoundJobs
@@ -130,6 +131,22 @@ bool
 qlog_jobs_was_outdated(const char *message)
 {
 	return message != NULL && strstr(message, OUTDATED_TEXT) != NULL;
+}
+
+void
+qlog_refuse_outdated_declaration(void)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_UNDEFINED_FUNCTION),
+			 errmsg(OUTDATED_QLOG_TEXT ", and needs ALTER EXTENSION qlog UPDATE"),
+			 errdetail("This database declares the function as a release before %d.%d did.", OLDEST_MAJOR, OLDEST_MINOR),
+			 errhint("As a superuser, run ALTER EXTENSION qlog UPDATE.")));
+}
+
+bool
+qlog_declaration_was_outdated(const char *message)
+{
+	return message != NULL && strstr(message, OUTDATED_QLOG_TEXT) != NULL;
 }
 
 /*

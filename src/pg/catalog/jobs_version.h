@@ -24,6 +24,12 @@ extern void qlog_jobs_refuse_outdated_function(Oid function);
 /* Does this text contain the message of that error? It may be NULL. */
 extern bool qlog_jobs_was_outdated(const char *message);
 
+/* Raise 42883 with the command to run, for a function of qlog itself whose declaration is below the same floor. */
+[[noreturn]] extern void qlog_refuse_outdated_declaration(void);
+
+/* Does this text contain the message of that error? It may be NULL. */
+extern bool qlog_declaration_was_outdated(const char *message);
+
 /* Register the callback that notices an installation or an update, and have each session announce the extension for its upkeep. */
 extern void qlog_jobs_version_init(void);
 

@@ -43,6 +43,9 @@ missing_jobs_is_cause(const ErrorData *error)
 char *
 qlog_missing_jobs_explain(const QlogPrepared *prepared, const ErrorData *error)
 {
+	if (error->sqlerrcode == ERRCODE_UNDEFINED_FUNCTION && qlog_declaration_was_outdated(error->message))
+		return pstrdup("a job needs the extension \"qlog\", which is outdated: run ALTER EXTENSION qlog UPDATE");
+
 	/*
 	 * What counts is the state before the call, because the extension may have come since the
 	 * error.

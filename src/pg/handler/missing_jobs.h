@@ -1,6 +1,6 @@
 /*
  * missing_jobs.h
- *		The errors of a handler's function that are due to a missing or outdated qlog_jobs.
+ *		The errors of a handler's function that are due to a missing or outdated qlog_jobs, or to an outdated qlog.
  *
  * That is usual during a deployment, so such a job waits whatever its retry_limit.
  */

@@ -8,9 +8,19 @@
 
 #include "fmgr.h"
 
+#include "pg/catalog/jobs_version.h"
+
 PG_FUNCTION_INFO_V1(pgmq_count_left);
 PG_FUNCTION_INFO_V1(pgmq_messages);
 PG_FUNCTION_INFO_V1(qlog_router_name_routines);
+PG_FUNCTION_INFO_V1(queue_ack);
+PG_FUNCTION_INFO_V1(queue_cancel_delayed);
+PG_FUNCTION_INFO_V1(queue_purge);
+PG_FUNCTION_INFO_V1(queue_purge_dead);
+PG_FUNCTION_INFO_V1(queue_redrive);
+PG_FUNCTION_INFO_V1(queue_reject);
+PG_FUNCTION_INFO_V1(queue_seek);
+PG_FUNCTION_INFO_V1(queue_transaction);
 
 Datum
 pgmq_count_left(PG_FUNCTION_ARGS)
@@ -36,4 +46,56 @@ qlog_router_name_routines(PG_FUNCTION_ARGS)
 {
 	(void) fcinfo;
 	PG_RETURN_VOID();
+}
+
+/*
+ * The declarations that call the following functions pass NULL for an omitted argument. Today's
+ * refuse NULL, and call the C functions that have a version behind their name.
+ */
+Datum
+queue_ack(FunctionCallInfo)
+{
+	qlog_refuse_outdated_declaration();
+}
+
+Datum
+queue_cancel_delayed(FunctionCallInfo)
+{
+	qlog_refuse_outdated_declaration();
+}
+
+Datum
+queue_purge(FunctionCallInfo)
+{
+	qlog_refuse_outdated_declaration();
+}
+
+Datum
+queue_purge_dead(FunctionCallInfo)
+{
+	qlog_refuse_outdated_declaration();
+}
+
+Datum
+queue_redrive(FunctionCallInfo)
+{
+	qlog_refuse_outdated_declaration();
+}
+
+Datum
+queue_reject(FunctionCallInfo)
+{
+	qlog_refuse_outdated_declaration();
+}
+
+Datum
+queue_seek(FunctionCallInfo)
+{
+	qlog_refuse_outdated_declaration();
+}
+
+Datum
+queue_transaction(FunctionCallInfo)
+{
+	qlog_refuse_outdated_declaration();
 }

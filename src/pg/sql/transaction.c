@@ -22,8 +22,6 @@
 
 #include "pg/base/compat.h"
 #include "pg/base/jsonb_array.h"
-#include "pg/base/jsonb_text.h"
-#include "pg/base/omitted.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
 #include "pg/answer/late_answer.h"
@@ -34,7 +32,6 @@
 
 #include "core/base/json.h"
 
-PG_FUNCTION_INFO_V1(queue_transaction);
 PG_FUNCTION_INFO_V1(queue_transaction_3_0);
 
 /* Members that an operation may have. */
@@ -82,7 +79,6 @@ typedef struct Operation
 	uint32		given;			/* bit per member that is there and not null */
 	uint32		present;		/* bit per member that is there */
 	JsonPart	members[MEMBER_COUNT];
-	QlogOmission omission;
 } Operation;
 
 /* The member message_ids while it is converted. */
@@ -99,7 +95,6 @@ typedef struct Transaction
 	int			number;			/* of the current operation */
 	MemoryContext each;			/* reset after each operation */
 	QlogJsonbArray results;
-	QlogOmission omission;
 } Transaction;
 
 static _Noreturn void transaction_refuse(const Operation *operation, const char *detail);
@@ -309,7 +304,7 @@ transaction_stage_ack(const Operation *operation)
 	bool		is_null = !by_id && (operation->present & (1u << MEMBER_MESSAGE_IDS)) != 0;
 	int64		n;
 
-	if (is_null && operation->omission != QLOG_OMITTED_IS_NULL)
+	if (is_null)
 		ereport(ERROR,
 				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
 				 errmsg("member \"message_ids\" must not be null"),
@@ -348,8 +343,7 @@ static void
 transaction_run_operation(void *arg, size_t offset, size_t len)
 {
 	Transaction *transaction = arg;
-	Operation	operation = {.number = transaction->number, .text = transaction->text +offset, .key = MEMBER_COUNT,
-		.omission = transaction->omission};
+	Operation	operation = {.number = transaction->number, .text = transaction->text +offset, .key = MEMBER_COUNT};
 	ErrorContextCallback context = {error_context_stack, transaction_name_operation, &operation.number};
 	MemoryContext caller = MemoryContextSwitchTo(transaction->each);
 	char	   *result;
@@ -367,19 +361,17 @@ transaction_run_operation(void *arg, size_t offset, size_t len)
 }
 
 /* Stage a JSON array of operations in order, and return the array of their results. */
-static Datum
-transaction_run(FunctionCallInfo fcinfo, QlogOmission omission)
+Datum
+queue_transaction_3_0(PG_FUNCTION_ARGS)
 {
-	Transaction transaction = {.omission = omission};
+	Transaction transaction = {0};
 	text	   *operations;
 	int			len;
 
 	qlog_enter("queue_transaction()");
 	qlog_jobs_run_note_write();
 	qlog_require(fcinfo, 0, "operations");
-
-	/* The first release declared the argument as jsonb. */
-	operations = qlog_arg_type(fcinfo, 0) == JSONBOID ? qlog_jsonb_text(PG_GETARG_DATUM(0)) : PG_GETARG_TEXT_PP(0);
+	operations = PG_GETARG_TEXT_PP(0);
 	transaction.text = VARDATA_ANY(operations);
 	len = (int) VARSIZE_ANY_EXHDR(operations);
 	qlog_json_check(transaction.text, len);
@@ -389,17 +381,4 @@ transaction_run(FunctionCallInfo fcinfo, QlogOmission omission)
 		qlog_arg_invalid("operations", "It must be a JSON array of objects.");
 	MemoryContextDelete(transaction.each);
 	PG_RETURN_JSONB_P(qlog_jsonb_array_end(&transaction.results));
-}
-
-/* The declarations before 3.0 call this. */
-Datum
-queue_transaction(PG_FUNCTION_ARGS)
-{
-	return transaction_run(fcinfo, QLOG_OMITTED_IS_NULL);
-}
-
-Datum
-queue_transaction_3_0(PG_FUNCTION_ARGS)
-{
-	return transaction_run(fcinfo, QLOG_OMITTED_IS_MARKED);
 }

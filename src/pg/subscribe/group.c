@@ -41,7 +41,6 @@ enum
 };
 
 PG_FUNCTION_INFO_V1(queue_subscribe);
-PG_FUNCTION_INFO_V1(queue_seek);
 PG_FUNCTION_INFO_V1(queue_seek_3_0);
 
 /* The point at which a group is to start; start_at is a time or a position. */
@@ -234,8 +233,8 @@ group_describe_start(const GroupStart *place)
 }
 
 /* Stage the move of an existing group, in one partition or all. Makes the transaction joint. */
-static Datum
-group_seek(FunctionCallInfo fcinfo, QlogOmission omission)
+Datum
+queue_seek_3_0(PG_FUNCTION_ARGS)
 {
 	QlogLockedGroup group;
 	GroupStart	place;
@@ -244,7 +243,7 @@ group_seek(FunctionCallInfo fcinfo, QlogOmission omission)
 	qlog_enter("queue_seek()");
 	qlog_jobs_run_note_write();
 	group_require_arguments(fcinfo);
-	is_for_all = qlog_omits_partition(fcinfo, ARG_PARTITION, omission);
+	is_for_all = qlog_omits_partition(fcinfo, ARG_PARTITION);
 	place = group_parse_seek_target(fcinfo);
 	group_lock_and_find(fcinfo, &group);
 	qlog_refuse_while_restored(group.queue_name);
@@ -257,17 +256,4 @@ group_seek(FunctionCallInfo fcinfo, QlogOmission omission)
 		group_stage_seek_partition(&group, qlog_partition_name(PG_GETARG_DATUM(ARG_PARTITION)), &place);
 	qlog_audit_seek(group.queue.id, group.name, group_describe_start(&place));
 	PG_RETURN_VOID();
-}
-
-/* The declarations before 3.0 call this. */
-Datum
-queue_seek(PG_FUNCTION_ARGS)
-{
-	return group_seek(fcinfo, QLOG_OMITTED_IS_NULL);
-}
-
-Datum
-queue_seek_3_0(PG_FUNCTION_ARGS)
-{
-	return group_seek(fcinfo, QLOG_OMITTED_IS_MARKED);
 }

@@ -104,9 +104,9 @@ $db->value(q{create table notes (name text collate "C"); create table held (); c
 
 # The worker reads only the version's number.
 my $version = $db->value("select extversion from pg_extension where extname = 'qlog'");
-$node->safe_psql('shop', "update pg_extension set extversion = '1.11' where extname = 'qlog'");
+$node->safe_psql('shop', "update pg_extension set extversion = '2.0' where extname = 'qlog'");
 ok(!start()->finish, 'the worker refuses an outdated extension');
-like($app->output, qr/needs at least qlog 2\.0, but the database has qlog 1\.11; .* ALTER EXTENSION qlog UPDATE/, 'and names the command');
+like($app->output, qr/needs at least qlog 3\.0, but the database has qlog 2\.0; .* ALTER EXTENSION qlog UPDATE/, 'and names the command');
 $node->safe_psql('shop', "update pg_extension set extversion = '$version' where extname = 'qlog'");
 
 start(STOP_TIMEOUT => 1, PGCONNECT_TIMEOUT => 170);

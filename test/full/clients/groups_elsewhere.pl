@@ -34,11 +34,10 @@ sub programs_ok
 
 my $backlog = 'select queue, consumer_group, state from qlog_messages order by 1';
 my %letters = ('dead letters' => 'done', 'dead letters of no group' => '.*has no default consumer group');
-my $outdated = '.*is outdated.*ALTER EXTENSION qlog UPDATE';
 
 $node->sql('create database oldest');
-$node->safe_psql('oldest', "create extension qlog version '2.0'");
-programs_ok('oldest', %letters, (map { $_ => 'done' } qw(counts cancel reschedule)), map { $_ => $outdated } qw(limit pause));
+$node->safe_psql('oldest', "create extension qlog version '3.0'");
+programs_ok('oldest', %letters, map { $_ => 'done' } qw(counts cancel reschedule limit pause));
 is($node->safe_psql('oldest', $backlog), "node|search|ready\npython|search|ready", 'the other group keeps its message');
 
 SKIP:

@@ -52,25 +52,24 @@ sub works_ok
 $node->sql("create extension qlog version '1.0'; select queue_create('q', '{\"retry_limit\": 0}'), queue_push('q', '1')");
 refused_ok(qr/the extension qlog is outdated.* run: ALTER EXTENSION qlog UPDATE/, 'qlog 1.0, which lacks its function', @pushes);
 
-$node->sql("alter extension qlog update to '1.10'");
-works_ok('with qlog 1.10, because it checks nothing', @pushes);
-refused_ok(qr/qlog is older than 1\.11\n.* run: ALTER EXTENSION qlog UPDATE/, 'qlog 1.10', 'qlog_report');
-$node->sql("alter extension qlog update to '1.11'");
-my $command = refused_ok(qr/needs at least qlog 2\.0, but the database has qlog 1\.11;/, 'qlog 1.11', @checking);
+$node->sql("alter extension qlog update to '2.0'");
+works_ok('with qlog 2.0, because it checks nothing', @pushes);
+refused_ok(qr/qlog is older than 3\.0\n.* run: ALTER EXTENSION qlog UPDATE/, 'qlog 2.0', 'qlog_report');
+my $command = refused_ok(qr/needs at least qlog 3\.0, but the database has qlog 2\.0;/, 'qlog 2.0', @checking);
 is($node->sql("select popped from qlog_stat_queues where queue = 'q'"), 0, 'no message has lost an attempt');
 $node->sql($command);
 works_ok('after that command', @checking, 'qlog_report');
 
 $node->sql("set client_min_messages = error; create extension qlog_jobs version '1.3'");
-$command = refused_ok(qr/needs at least qlog_jobs 2\.0, but the database has qlog_jobs 1\.3;/, 'qlog_jobs 1.3', @runners);
+$command = refused_ok(qr/needs at least qlog_jobs 3\.0, but the database has qlog_jobs 1\.3;/, 'qlog_jobs 1.3', @runners);
 $node->sql($command);
 works_ok('after that command', @runners);
 
-# Only the numbers change here. As a text, 10.0 would precede 2.0. Another extension's version need not be a number.
+# Only the numbers change here. As a text, 10.0 would precede 3.0. Another extension's version need not be a number.
 $node->sql("update pg_extension set extversion = '1.9' where extname ~ '^qlog'; update pg_extension set extversion = '1.0beta' where extname = 'plpgsql'");
 is(refused_ok(qr/has qlog 1\.9 and qlog_jobs 1\.9;/, 'the number 1.9', $_), 'ALTER EXTENSION qlog UPDATE; ALTER EXTENSION qlog_jobs UPDATE', 'and names both commands')
   foreach @runners;
-foreach my $version (qw(2.0 10.0))
+foreach my $version (qw(3.0 10.0))
 {
 	$node->sql("update pg_extension set extversion = '$version' where extname ~ '^qlog'");
 	works_ok("with the number $version", @runners, 'qlog_report');
@@ -83,12 +82,12 @@ SKIP:
 	my $router = QlogNode->started('router', extension => 0, conf => [ 'fsync = off', "shared_preload_libraries = ''" ]);
 
 	$router->sql(qq{
-		create extension qlog_router version '1.1' cascade;
+		create extension qlog_router version '1.2' cascade;
 		create server qlog foreign data wrapper plproxy options (modular_mapping '1', p0 '${\ $node->connstr} dbname=postgres');
 		create user mapping for public server qlog;
 		select qlog_router.spread('{0}')});
 	local $ENV{PGPORT} = $router->port;
-	$router->sql(refused_ok(qr/needs at least qlog_router 1\.2, but the database has qlog_router 1\.1;/, 'qlog_router 1.1', @runners));
+	$router->sql(refused_ok(qr/needs at least qlog_router 1\.3, but the database has qlog_router 1\.2;/, 'qlog_router 1.2', @runners));
 
 	works_ok('through a router without the library', @pushes, "Python's producer", "Node.js's producer");
 	refused_ok(qr/add qlog to the router's shared_preload_libraries, and restart it/, 'a router without the library', @runners);

@@ -1,5 +1,5 @@
-# The SQL objects of each release work with today's library, on a standby too. Their update leaves the objects of a new
-# installation, and keeps the views and privileges of users, also through a dump.
+# The SQL objects of each release work with today's library, on a standby too, except for those in retired_functions.pl.
+# Their update leaves the objects of a new installation, and keeps the views and privileges of users, also through a dump.
 
 use strict;
 use warnings;
@@ -24,7 +24,20 @@ $standby->start;
 # Calls each routine whose declaration has changed since the first release, and returns what a user would see.
 sub work
 {
-	my ($database, $queue) = @_;
+	my ($database, $queue, $is_outdated) = @_;
+	my $answers = $is_outdated ? qq{
+		select count(queue_push('$queue', '9'));
+		call queue_wait('$queue', interval '1 s');
+		select payload from queue_pop('$queue', wait => interval '1 s', auto_ack => true);
+		select queue_renew(lease_id, interval '1 h') > now() + interval '59 min', payload, headers from queue_pop('$queue');
+		select payload from queue_pop('$queue', auto_ack => true);} : qq{
+		select jsonb_array_length(queue_transaction('[{"op": "push", "queue": "$queue", "payload": 9}]'::jsonb));
+		call queue_wait('$queue', interval '1 s');
+		select queue_ack(lease_id) from queue_pop('$queue', wait => interval '1 s');
+		select queue_renew(lease_id, interval '1 h') > now() + interval '59 min', queue_reject(lease_id) from queue_pop('$queue');
+		select queue_redrive('$queue');
+		select queue_reject(lease_id) from queue_pop('$queue');
+		select queue_purge_dead('$queue');};
 
 	return $node->safe_psql($database, qq{
 		select count(*) from (values (queue_push('$queue', '1')), (queue_push('$queue', '2'::json, headers => '{"h": 1}')),
@@ -33,13 +46,7 @@ sub work
 		select count(*) from queue_push_batch('$queue', array['5', '6'], headers => array['{}', null]);
 		select count(*) from queue_push_batch_bytea('$queue', array['seven'::bytea]);
 		select count(*) from queue_push_batch_json('$queue', '[8]', null, '{}');
-		select jsonb_array_length(queue_transaction('[{"op": "push", "queue": "$queue", "payload": 9}]'::jsonb));
-		call queue_wait('$queue', interval '1 s');
-		select queue_ack(lease_id) from queue_pop('$queue', wait => interval '1 s');
-		select queue_renew(lease_id, interval '1 h') > now() + interval '59 min', queue_reject(lease_id) from queue_pop('$queue');
-		select queue_redrive('$queue');
-		select queue_reject(lease_id) from queue_pop('$queue');
-		select queue_purge_dead('$queue');
+		$answers
 		select queue_nack(lease_id, retry_after => interval '1 h') from queue_pop('$queue');
 		select string_agg(concat(payload, encode(payload_bytes, 'escape'), headers), ' ') from queue_pop('$queue', 9, auto_ack => true);
 		select from queue_grant('$queue', 'app', 'push, pop');
@@ -47,6 +54,7 @@ sub work
 		select has_queue_privilege('app', '$queue', 'push'), has_queue_privilege('app', '$queue', 'pop');}) =~ s/\n+/; /gr;
 }
 my $worked = '5; 2; 1; 1; 1; 1; t|1; 1; 1; 1; 1; 5{} 6 seven 8{} 9 2{"h": 1}; t|f';
+my $worked_outdated = '5; 2; 1; 1; 1; 1; t|2|{"h": 1}; 3; 1; 5{} 6 seven 8{} 9; t|f';
 
 # Reads every view of the extension.
 my $read_views = q{
@@ -92,8 +100,9 @@ my $privileges = q{
 foreach my $release (QlogRelease::names())
 {
 	my $sql = sub { $node->safe_psql($release, $_[0]) };
+	my $is_outdated = $release =~ /^[12]\./;
 
-	is(work($release, 'before'), $worked, "$release: its calls work before the update");
+	is(work($release, 'before', $is_outdated), $is_outdated ? $worked_outdated : $worked, "$release: its calls work before the update");
 	$sql->($read_views);
 	$node->wait_for_catchup($standby);
 	$standby->safe_psql($release, $read_views);

@@ -14,7 +14,8 @@ $node->sql(q{
 	create extension qlog_own_schema;
 	create role reader in role pg_monitor;
 	select qlog.queue_push('q', '1', delay => '1 h'), qlog.queue_push('q', '2');
-	select qlog.queue_reject(lease_id) from qlog.queue_pop('q');
+	select qlog.queue_set('q', 'retry_limit', '0');
+	select qlog.queue_nack(lease_id) from qlog.queue_pop('q');
 
 	create function readable(relation regclass) returns boolean language plpgsql as $$
 	begin

@@ -12,7 +12,8 @@ $node->sql(q{
 	create extension qlog version '1.1';
 	create role consumer;
 	select queue_push('mail', '1'), queue_push('mail', '2'), queue_push('mail', '3', delay => '1 h'), queue_grant('mail', 'consumer', 'pop');
-	select queue_reject(lease_id, reason => 'private') from queue_pop('mail');
+	select queue_set('mail', 'retry_limit', '0');
+	select queue_nack(lease_id, reason => 'private') from queue_pop('mail');
 	select from queue_pop('mail', lease => '1 h');
 
 	create function all_leases() returns setof qlog_leases language sql as 'select * from qlog_leases()';

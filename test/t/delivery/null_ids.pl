@@ -6,8 +6,7 @@ use warnings;
 use QlogNode;
 use Test::More;
 
-my $node = QlogNode->started('node', extension => 0, conf => ['fsync = off']);
-$node->sql(q{create extension qlog version '1.11'});
+my $node = QlogNode->started('node', conf => ['fsync = off']);
 my $router = QlogNode->started('router', extension => 0, conf => ['fsync = off']);
 my $address = $node->connstr . ' dbname=postgres';
 my $has_proxy = $router->sql(q{select count(*) from pg_available_extensions where name = 'plproxy'});
@@ -58,19 +57,6 @@ sub null_is_refused
 	return is($db->sqlstate("select queue_pause('$queue')"), '22004', "$where: a pause needs its side");
 }
 
-omitted_ids_mean_all($node, 'the SQL of 1.11');
-if ($has_proxy)
-{
-	$router->sql('create database newer template template0');
-	$router->safe_psql('newer', qq{
-		create extension qlog_router cascade;
-		create server qlog foreign data wrapper plproxy options (p0 '$address');
-		create user mapping for public server qlog;
-		select qlog_router.spread('{0}'), queue_push('ahead', '1')});
-	is($router->safe_psql('newer', q{select queue_reject(lease_id) from queue_pop('ahead'); select queue_purge_dead('ahead')}),
-		"1\n1", 'a new router works with the SQL of 1.11');
-}
-$node->sql('alter extension qlog update');
 omitted_ids_mean_all($node, 'the node');
 null_is_refused($node, 'the node');
 if ($has_proxy)

@@ -1,5 +1,5 @@
-# NULL never widens a purge, a cancel, a seek or a redrive, while an omitted argument means all. That begins with the update of
-# the extension, and holds through the overloads and a router.
+# NULL never widens a purge, a cancel, a seek or a redrive, while an omitted argument means all. That holds after an update of
+# the extension, and through the overloads and a router.
 
 use strict;
 use warnings;
@@ -73,13 +73,7 @@ sub router_of
 
 my $router = router_of('1.2');
 
-is(left_by($node, $_, 'null', 'text'), 0, "before the update, NULL means all in $_") foreach sort keys %calls;
-if ($router)
-{
-	is(left_by($router, 'queue_purge(QUEUE KEY)', undef, 'text'), 0, 'and the last router works');
-	$router->sql('alter extension qlog_router update');
-	is(left_by($router, $_, undef, 'text'), 0, "a new router can go first: $_") foreach sort keys %calls;
-}
+$router->sql('alter extension qlog_router update') if $router;
 $node->sql('alter extension qlog update');
 keeps_the_rule($node, 'the node');
 keeps_the_rule($router, 'the router') if $router;

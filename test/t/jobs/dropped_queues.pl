@@ -5,7 +5,7 @@ use warnings;
 
 use PostgreSQL::Test::Utils;
 use QlogNode;
-use QlogRelease qw(old_jobs);
+use QlogRelease qw(old_jobs with_old_jobs);
 use Test::More;
 
 QlogNode::without_upkeep();
@@ -21,7 +21,9 @@ local @ENV{qw(PGHOST PGPORT)} = ($node->host, $node->port);
 
 my $names = q{select string_agg(name, ' ' order by name) from _qlog_jobs.known_queues};
 
-sub in_db { return $node->safe_psql($_[0], $_[1]) }
+my %is_outdated;
+
+sub in_db { return $is_outdated{ $_[0] } ? with_old_jobs($node, $_[0], $_[1]) : $node->safe_psql($_[0], $_[1]) }
 
 sub make_database
 {
@@ -61,10 +63,12 @@ subtest 'short-lived queues, from before and after the update' => sub {
 		select queue_drop('import $_');}
 	} 1 .. 120;
 
+	$is_outdated{aged} = 1;
 	work('aged', 'stays', '1 day');
 	in_db('aged', $churn);
 	expire('aged', '1 h');
 	is(in_db('aged', 'call job_upkeep(); select count(*) from _qlog_jobs.known_queues'), 121, 'version 1.9 keeps its ids');
+	$is_outdated{aged} = 0;
 	in_db('aged', "alter extension qlog_jobs update; $churn");
 	expire('aged', '1 h');
 	known('aged');

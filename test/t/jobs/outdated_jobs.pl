@@ -14,7 +14,7 @@ use Test::More;
 my @conf = ('fsync = off', 'jit = off', 'client_min_messages = error', 'track_functions = all');
 my $node = QlogNode->started('main', extension => 0, conf => \@conf);
 my $outdated = qr/"qlog_jobs" is outdated.*ALTER EXTENSION qlog_jobs UPDATE/;
-my @versions = qw(1.3 1.4 1.5 1.6 1.7);
+my @versions = qw(1.3 1.4 1.5 1.6 1.7 2.0);
 
 local @ENV{qw(PGHOST PGPORT)} = ($node->host, $node->port);
 $node->sql('create role app login');
@@ -90,7 +90,7 @@ foreach my $version (@versions)
 }
 
 subtest 'the floor itself works' => sub {
-	$node->sql(old_jobs($node, '1.8', 'cascade'));
+	$node->sql(old_jobs($node, '3.0', 'cascade'));
 	is($node->sql(q{select from queue_push('floor', '1'); select job_ack(lease_id, message_id, '7') from queue_pop('floor');
 		select result from job_outcomes}) =~ s/^\n//r, "1\n7", 'an outcome is stored');
 };
@@ -122,7 +122,7 @@ foreach my $version (@versions)
 
 		# This is the row of a handler that had outcomes before the upgrade.
 		$node->safe_psql($db, q{select oid as jobs from pg_extension where extname = 'qlog_jobs' \gset
-			update pg_extension set extversion = '1.8' where oid = :jobs;
+			update pg_extension set extversion = '3.0' where oid = :jobs;
 			\c
 			begin; select handler_set('outcomes', outcomes => true, workers => 1);
 			update pg_extension set extversion = } . "'$version'" . q{ where oid = :jobs; commit;

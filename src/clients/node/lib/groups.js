@@ -51,17 +51,15 @@ const REQUIRE = `
     name, group_name, message_ids => '{}'::uuid[], only_group => true) END
   FROM (${GIVEN}) AS given`;
 
-// Only an option that changes is set, as that needs the privilege manage. Where the view lacks the
-// column group_options, all are set.
+// Only an option that changes is set, as that needs the privilege manage.
 const SET_OPTIONS = `
   SELECT count(
     CASE WHEN value IS NULL THEN qlog.queue_reset(name, key, consumer_group => group_name)
          ELSE qlog.queue_set(name, key, value, consumer_group => group_name) END::text)
   FROM jsonb_each_text(of_group),
-       (SELECT to_jsonb(q) -> 'group_options' FROM qlog.qlog_queues AS q
-        WHERE queue = name LIMIT 1) AS found (of_groups),
+       (SELECT group_options FROM qlog.qlog_queues WHERE queue = name LIMIT 1) AS found (of_groups),
        LATERAL (SELECT of_groups -> group_name ->> lower(key)) AS stored (kept)
-  WHERE of_groups IS NULL OR ${DIFFERS}`;
+  WHERE ${DIFFERS}`;
 
 /**
  * Returns the name of a group, or undefined if none is given.

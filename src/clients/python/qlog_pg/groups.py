@@ -54,17 +54,16 @@ _REQUIRE = f"""
     SELECT CASE WHEN {_IS_UNSEEN} THEN qlog.queue_redrive(
         {_QUEUE}, {_GROUP}, message_ids => CAST('{{}}' AS uuid[]), only_group => true) END"""
 
-# Only an option that changes is set, as that needs the privilege manage. Where the view lacks the
-# column group_options, all are set.
+# Only an option that changes is set, as that needs the privilege manage.
 _SET_OPTIONS = f"""
     SELECT count(CAST(
         CASE WHEN value IS NULL THEN qlog.queue_reset(name, key, consumer_group => {_GROUP})
              ELSE qlog.queue_set(name, key, value, consumer_group => {_GROUP}) END AS text))
     FROM jsonb_each_text(CAST(CAST(%(options)s AS text) AS jsonb)),
-         (SELECT to_jsonb(q) -> 'group_options' FROM qlog.qlog_queues AS q
+         (SELECT group_options FROM qlog.qlog_queues
           WHERE queue = {_QUEUE} LIMIT 1) AS found (of_groups),
          LATERAL (SELECT of_groups -> {_GROUP} ->> lower(key)) AS stored (kept)
-    WHERE of_groups IS NULL OR {DIFFERS}"""
+    WHERE {DIFFERS}"""
 
 
 async def groups_of(db: Any, queue: str) -> list[str] | None:

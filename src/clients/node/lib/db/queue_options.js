@@ -18,14 +18,14 @@ const DIFFERS = `CASE
 
 /**
  * Returns SQL for the rows of qlog_queues, with the options that hold for a group. Only a named
- * group has options of its own. to_jsonb() gives NULL where the view lacks them.
+ * group has options of its own.
  * @param {string | undefined} group
  */
 function queuesFor(group) {
   if (!group) return 'qlog.qlog_queues';
-  const own = `to_jsonb(q) -> 'group_options' -> ${literalToQualify(String(group))}`;
+  const own = `group_options -> ${literalToQualify(String(group))}`;
   return `(SELECT queue, options || coalesce(${own}, '{}') AS options
-           FROM qlog.qlog_queues AS q) AS queues`;
+           FROM qlog.qlog_queues) AS queues`;
 }
 
 module.exports = { DIFFERS, queuesFor };

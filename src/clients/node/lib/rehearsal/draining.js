@@ -48,10 +48,10 @@ const DUE = `
     AND (state <> 'ready' OR (queue, partition) NOT IN (${heldUpKeys(IS_NOT_DUE)}))
   LIMIT 1`;
 
-// The queues in which the group has its own pause. to_jsonb() gives NULL where the view lacks that.
+// The queues in which the group has its own pause.
 const PAUSED_FOR_GROUP = `
-  SELECT queue FROM qlog.qlog_stat_consumer_groups AS g
-  WHERE queue = ANY ($1) AND consumer_group = $2 AND to_jsonb(g) ->> 'group_paused' = 'true'`;
+  SELECT queue FROM qlog.qlog_stat_consumer_groups
+  WHERE queue = ANY ($1) AND consumer_group = $2 AND group_paused`;
 
 /**
  * drain() skips no limit. The view tells only the kind of limit that a job waits for.

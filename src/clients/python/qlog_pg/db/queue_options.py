@@ -21,8 +21,8 @@ DIFFERS = """CASE
 def options_for(group: str | None) -> str:
     """Return SQL for the options that hold for a group, from the row `q` of qlog_queues.
 
-    Only a named group has options of its own. to_jsonb() gives NULL where the view lacks them.
+    Only a named group has options of its own.
     """
     if not group:
         return "q.options"
-    return f"(q.options || coalesce(to_jsonb(q) -> 'group_options' -> {literal(group)}, '{{}}'))"
+    return f"(q.options || coalesce(q.group_options -> {literal(group)}, '{{}}'))"
