@@ -24,10 +24,10 @@ jobs:
           echo "number=${GITHUB_REF_NAME#v}" >>"$GITHUB_OUTPUT"
           echo "registry=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}" >>"$GITHUB_OUTPUT"
 
-  # Nothing is built or uploaded unless the tests pass.
+  # Nothing is built or uploaded unless the full run passes.
   test:
     needs: version
-    uses: ./.github/workflows/test.yml
+    uses: ./.github/workflows/nightly.yml
 
   images:
     needs: [version, test]
@@ -91,8 +91,7 @@ jobs:
     steps:
       - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git make
       - uses: actions/checkout@v7
-      # The runner's user owns the checkout, and the container's is root.
-      - run: git config --global --add safe.directory "$PWD"
+      - uses: ./.github/actions/toolchain
       # Each Debian suite has one version of PostgreSQL. The others come from the PostgreSQL project's repository.
       - if: ${{ !(matrix.suite == 'bookworm' && matrix.major == 15 || matrix.suite == 'trixie' && matrix.major == 17) }}
         run: |
