@@ -2,7 +2,9 @@
 # each architecture must open what the other has stored. The emulator keeps the order of memory accesses that its host has.
 # QLOG_ARM64 names a directory of the test's user that keeps the packages and the build for the next run.
 #
-# Needs: gcc-aarch64-linux-gnu qemu-user
+# Debian has no GCC 16 for cross-compiling, so clang compiles, with the linker and the startup files of Debian's cross compiler.
+#
+# Needs: clang-22 gcc-aarch64-linux-gnu qemu-user
 
 use strict;
 use warnings;
@@ -50,7 +52,8 @@ sub emulated
 
 make_root() unless -d $root;
 my $postgres = emulated('postgres');
-my @make = ('make', '-s', '-C', "$kept/source", 'PG_CONFIG=' . emulated('pg_config'), 'CC=aarch64-linux-gnu-gcc', "COPT=--sysroot=$root -g0");
+my @make = ('make', '-s', '-C', "$kept/source", 'PG_CONFIG=' . emulated('pg_config'), 'CC=clang-22',
+	"COPT=--target=aarch64-linux-gnu --sysroot=$root -g0");
 
 system_or_bail('mkdir', '-p', "$kept/source");
 system_or_bail('cp', '-r', '--preserve=timestamps', (map { "$inputs/$_" } qw(Makefile qlog.control src sql doc)), "$kept/source");

@@ -1,7 +1,7 @@
 # A user without sudo follows doc/install.md: first into a prefix of its own, which PostgreSQL 18 finds through
 # extension_control_path, and then into the environment of conda-forge that has PostgreSQL and the libraries.
 #
-# Needs from conda-forge: postgresql=18 lmdb zstd xxhash gcc_linux-64 sysroot_linux-64=2.17
+# Needs from conda-forge: postgresql=18 lmdb zstd xxhash gcc_linux-64=16 sysroot_linux-64=2.17
 # Needs root
 
 use strict;

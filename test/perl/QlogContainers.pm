@@ -26,7 +26,7 @@ our @EXPORT = qw(await output_of);
 my $source = $ENV{TEST_SOURCE};
 my ($scratch, $network, @buildah, @containers, @mounts);
 my @build_flags = qw(--isolation chroot --pull-never --layers);
-my @arguments = map { ('--build-arg', $_) } qw(NODE=localhost/base-node DEB_BUILD_OPTIONS=noopt);
+my @arguments = map { ('--build-arg', $_) } qw(NODE=localhost/base-node MICROMAMBA=localhost/base-micromamba DEB_BUILD_OPTIONS=noopt);
 
 END
 {
@@ -59,7 +59,7 @@ sub await
 	return 1;
 }
 
-# Makes the network, and the images localhost/base-postgres and localhost/base-node.
+# Makes the network, and the images localhost/base-postgres, localhost/base-node and localhost/base-micromamba.
 sub set_up
 {
 	$scratch = PostgreSQL::Test::Utils::tempdir;
@@ -79,9 +79,10 @@ sub set_up
 	}
 	output_of('sh', '-c', '"$0" >"$1"', "$source/test/lib/pack_node.sh", "$context/node.tar");
 	output_of(qw(install -m 755), "$source/test/containers/entrypoint.sh", $context);
+	output_of('sh', '-c', 'install "$(command -v micromamba)" "$0"', $context);
 	output_of(qw(install -m 644 /etc/ssl/certs/ca-certificates.crt), "$context/certificates.crt");
 	output_of(@buildah, 'build', @build_flags, '-f', "$source/test/containers/Containerfile", '--target', $_, '-t', "localhost/base-$_", $context)
-	  foreach qw(postgres node);
+	  foreach qw(postgres node micromamba);
 
 	$network = "$scratch/network";
 	append_to_file($network, '');
