@@ -9,6 +9,6 @@ SELECT queue_push('group settings', n::text) FROM generate_series(1, 3) n;
 SELECT pg_temp.make('made dead');
 SELECT queue_push('made dead', n::text, 'key') FROM generate_series(1, 3) n;
 UPDATE qlog_messages SET state = 'dead' WHERE queue = 'made dead' AND payload::text = '1';
-SELECT pg_temp.make('year of finished ids', '{"dedup_window": "366 days"}');
+SELECT pg_temp.make('year of finished ids', '{"dedup_window": "365 days"}');
 INSERT INTO fixture.dedup SELECT 'year of finished ids', '', 'finished', queue_push('year of finished ids', '1', dedup_id => 'finished');
 SELECT FROM queue_pop('year of finished ids', auto_ack => true);
