@@ -12,9 +12,6 @@ use IPC::Run ();
 use PostgreSQL::Test::Utils;
 use QlogPage;
 
-# The page's name below doc/howto. A test of an older release gives that release's.
-our $PAGE = 'rails';
-
 # Returns the Ruby block of a page that matches a pattern.
 sub block
 {
@@ -28,13 +25,13 @@ sub new
 {
 	my ($class, %further) = @_;
 	my $self = bless { dir => File::Spec->rel2abs(PostgreSQL::Test::Utils::tempdir) }, $class;
-	my ($yaml) = page_blocks("doc/howto/$PAGE.md", 'yaml');
+	my ($yaml) = page_blocks('doc/howto/rails.md', 'yaml');
 	my %files = (
 		'bin/rails' => "APP_PATH = File.expand_path('../config/application', __dir__)\n%w[logger pathname rails/commands].each { require _1 }\n",
 		'config.ru' => '',
 		'Rakefile' => "require_relative 'config/application'\nRails.application.load_tasks\n",
 		'config/application.rb' => "%w[rails active_record/railtie active_job/railtie action_mailer/railtie].each { require _1 }\n"
-		  . block($PAGE, 'queue_adapter') . <<~'RUBY',
+		  . block('rails', 'queue_adapter') . <<~'RUBY',
 			Shop::Application.configure do
 			  config.load_defaults Rails::VERSION::STRING.to_f
 			  config.eager_load = false
@@ -47,7 +44,7 @@ sub new
 		'config/database.yml' => "$yaml->{code}  database: <%= ENV['PGDATABASE'] %>\n  prepared_statements: false\n  pool: 3\n  keepalives_count: 4\n"
 		  . "development: *default\nproduction: *default\n",
 		'config/qlog_adapter.rb' => slurp_file("$ENV{TEST_INPUTS}/doc/clients/ruby/qlog_adapter.rb"),
-		'config/initializers/qlog.rb' => block($PAGE, 'ignore_tables'),
+		'config/initializers/qlog.rb' => block('rails', 'ignore_tables'),
 		'db/seeds.rb' => '',
 		%further);
 

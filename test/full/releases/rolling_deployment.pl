@@ -34,7 +34,7 @@ my (%programs, %logs, @examples);
 
 END { local $? = $?; $_->kill_kill(grace => 1) foreach values %programs; }
 
-my @rows_of_runner = (qw(plain retried refused held kept rejected exhausted paused follow-up final), 'refused key', 'paused key',
+my @rows_of_runner = (qw(plain retried refused held kept rejected exhausted paused follow-up final), 'refused key', 'paused key', 'paused group',
 	map { ("waiting $_", "running $_") } qw(first flaky last));
 my %exactly_once = (python => \@rows_of_runner, node => \@rows_of_runner);
 
@@ -99,7 +99,8 @@ sub install
 	$_->set(lease => '10 s'), $_->set(retry_limit => 100) foreach @examples;
 	as_app(q{
 		select queue_create(program || ' ' || kind) from unnest('{python,node}'::text[]) program,
-			unnest('{plain,kept,long,fragile,unique,paused,stream,routed}'::text[]) kind;
+			unnest('{plain,kept,long,fragile,unique,paused,stream,routed,shared}'::text[]) kind;
+		select queue_subscribe(queue, 'audit'), queue_unsubscribe(queue, '') from qlog_queues where queue ~ 'shared';
 		select queue_create('celery'), queue_create('active_job.default');
 		select queue_set(queue, 'lease', '10 s'), queue_set(queue, 'retry_limit', '100'), queue_set(queue, 'retry_delay', '50 ms') from qlog_queues;
 		select queue_set(queue, 'retry_limit', '1'), queue_set(queue, 'lease', '1 h') from qlog_queues where queue ~ 'fragile';
@@ -119,7 +120,6 @@ sub start_rails
 {
 	my ($name, $task) = @_;
 	local $ENV{TEST_INPUTS} = $released;
-	local $QlogRails::PAGE = -e "$released/doc/howto/rails.md" ? 'rails' : 'ruby';
 	my $app = QlogRails->new('app/jobs/write_job.rb' => slurp_file("$dir/write_job.rb"));
 
 	$app->append('Rakefile', "task(rounds: :environment) { WriteJob.take_part }\n");

@@ -20,7 +20,6 @@ use PostgreSQL::Test::Utils;
 my $jobs = 'create extension qlog_jobs schema qlog;';
 my $payments = 'set role app;' . slurp_file("$ENV{TEST_INPUTS}/released/doc/clients/schema.sql") . ';';
 my $push_payments = q{select queue_push(q, json_build_object('id', n, 'amount', n)) from unnest('{urgent,payments,payments}'::text[]) with ordinality t(q, n);};
-my $push_event = q{select queue_push('webhooks', '[]', 'shop')};
 my $are_paid = 'count(*) = 3 from payment';
 
 sub acked { return "acked >= $_[1] from qlog_stat_queues where queue = '$_[0]'" }
@@ -62,26 +61,26 @@ PYTHON
 
 my $celery_worker = qq{app.worker_main(["worker", "--pool=solo", "--without-mingle"])\n};
 my $python_service = <<'PYTHON';
-import http.server, json, os, threading
+import http.server, os, threading
 class Service(http.server.BaseHTTPRequestHandler):
-    def do_POST(self):
-        texts = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+    def do_GET(self):
         self.send_response(200)
         self.end_headers()
-        self.wfile.write(json.dumps([[1]] * len(texts)).encode())
 service = http.server.HTTPServer(("127.0.0.1", 0), Service)
 threading.Thread(target=service.serve_forever, daemon=True).start()
-os.environ.update(EMBED_URL=f"http://127.0.0.1:{service.server_port}", no_proxy="127.0.0.1")
+os.environ.update(MAPS_URL=f"http://127.0.0.1:{service.server_port}", no_proxy="127.0.0.1")
 PYTHON
 
 my $node_service = <<'JS';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
-import { json } from 'node:stream/consumers';
-const service = createServer(async (request, response) => response.end(JSON.stringify((await json(request)).map(() => [1]))));
+const service = createServer((request, response) => response.end());
 await once(service.listen(0, '127.0.0.1'), 'listening');
-process.env.EMBED_URL = `http://127.0.0.1:${service.address().port}`;
+process.env.MAPS_URL = `http://127.0.0.1:${service.address().port}`;
 JS
+
+my $push_place = q{select queue_push('places', '1')};
+my $is_confirmed = 'bool_and(is_confirmed) from orders';
 
 # The second of three messages is damaged, below the checkpoints of qlog and of PostgreSQL, so the WAL cannot restore it.
 sub damage_audit
@@ -99,7 +98,6 @@ sub damage_audit
 return {
 	'doc/clients/node/README.md' => { setup => $payments },
 	'doc/clients/python/README.md' => { setup => $payments },
-	'doc/containers.md' => { setup => 'set client_min_messages = warning; drop extension qlog cascade; drop schema if exists qlog' },
 	'doc/howto/celery.md' => {
 		setup => q{create role web; create role worker; set role app; create table users (id int); select queue_create('celery')},
 		blocks => [
@@ -113,12 +111,12 @@ return {
 			},
 			{
 				block => qr/send_through/,
-				before => qq{import celery\napp = celery.Celery(broker="qlog_pg.celery:Transport+postgresql:///shop")\n$celery_task},
+				before => qq{import celery\napp = celery.Celery(broker="postgresql:///shop")\napp.conf.broker_transport = "qlog_pg.celery:Transport"\n$celery_task},
 				after => $celery_worker,
 				until => acked('celery', 3)
 			} ]
 	},
-	'doc/howto/django-tasks.md' => {
+	'doc/howto/django.md' => {
 		setup => $jobs,
 		blocks => [
 			{ block => qr/^TASKS =/m, needs_conda => 1, before => $settings_of_tasks, after => $use_settings . $run_task, until => 'count(*) = 1 from job_outcomes' },
@@ -129,10 +127,6 @@ return {
 				after => qq{export.enqueue(1)\nonboard.enqueue("ann")}
 			},
 			{ block => qr/"TEMPLATE"/, not_run => 'it is a setting of Django alone' } ]
-	},
-	'doc/howto/example-workers.md' => {
-		setup => q{set role app; create table purchases as select 1 as id, true as paid},
-		blocks => [ { block => qr/no such purchase/, sql => q{select queue_reject(lease_id, reason => 'no such purchase') from queue_pop('purchases')} } ]
 	},
 	'doc/howto/frameworks.md' => {
 		setup => $payments . $push_payments,
@@ -160,42 +154,12 @@ return {
 				until => $are_paid
 			} ]
 	},
-	'doc/howto/node.md' => { setup => $payments, blocks => [ { block => qr/runner\.run/, until => $are_paid } ] },
-	'doc/howto/patterns.md' => { setup => $jobs },
-	'doc/howto/python.md' => {
-		setup => $payments,
-		blocks => [ { block => qr/AsyncRunner/, sql => $push_payments, until => 'count(*) = 6 from payment' }, { block => qr/runner\.run/, until => $are_paid } ]
-	},
-	'doc/howto/ruby.md' => { setup => q{set role app; select queue_create('active_job.default')} },
+	'doc/howto/other-languages.md' => { blocks => [ { block => qr/^while True/m, until => acked('letters', 1) } ] },
+	'doc/howto/rails.md' => { setup => q{set role app; select queue_create('active_job.default')} },
 	'doc/howto/services.md' => {
 		blocks => [
-			{ block => qr/def embed/, before => $python_service, until => 'count(*) >= 100 from embeddings' },
-			{ block => qr/fetch\(String/, before => $node_service, until => 'count(*) >= 100 from embeddings' },
-			{
-				block => qr/def deliver/,
-				sql => $push_event,
-				before => $python_service . <<~'PYTHON',
-					import psycopg
-					with psycopg.connect() as db:
-					    db.execute("UPDATE receivers SET url = %s", [os.environ["EMBED_URL"]])
-					PYTHON
-				until => acked('webhooks', 1)
-			},
-			{
-				block => qr/webhooks: \{/,
-				sql => $push_event,
-				before => $node_service . <<~'JS',
-					import pg from 'pg';
-					await new pg.Pool().query('UPDATE receivers SET url = $1', [process.env.EMBED_URL]);
-					JS
-				until => acked('webhooks', 1)
-			} ]
-	},
-	'doc/howto/sql-worker.md' => {
-		setup => $jobs,
-		blocks => [
-			{ block => qr/def ship/, until => q{count(*) = 1 from parcel, job_outcomes where queue = 'shipping'} },
-			{ block => qr/def work/, until => q{count(*) = 1 from label, qlog_dead_letters where queue = 'labels'} } ]
+			{ block => qr/def locate/, sql => $push_place, before => $python_service, until => acked('places', 1) },
+			{ block => qr/async places/, sql => $push_place, before => $node_service, until => acked('places', 1) } ]
 	},
 	'doc/howto/testing.md' => {
 		setup => $payments,
@@ -213,32 +177,34 @@ return {
 					PYTHON
 			} ]
 	},
-	'doc/howto/throttling.md' => {
-		blocks => [ { block => qr/def call/, sql => q{select queue_push('calls', '1', 'eve')}, until => q{count(*) = 1 from turn where tenant = 'eve'} } ]
-	},
 	'doc/howto/workers.md' => { setup => $payments },
-	'doc/operations/backup.md' => { setup => q{set role app; select queue_push('orders', '1')} },
-	'doc/operations/citus-workers.md' => { blocks => [ { block => qr/./, not_run => 'it needs Citus' } ] },
-	'doc/operations/citus.md' => { blocks => [ { block => qr/./, not_run => 'it needs Citus' } ] },
-	'doc/operations/damage.md' => { new_server => 1, as_superuser => 1, prepare => \&damage_audit },
-	'doc/operations/disk.md' => { as_superuser => 1 },
-	'doc/operations/erase.md' => { as_superuser => 1, setup => q{select queue_push('orders', '1', 'customer-17')} },
-	'doc/operations/going-live.md' => { as_superuser => 1 },
+	'doc/install.md' => { setup => 'set client_min_messages = warning; drop extension qlog cascade; drop schema if exists qlog' },
+	'doc/node.md' => { blocks => [ { block => qr/export const runner/, after => 'await runner.run();', until => $is_confirmed } ] },
+	'doc/operations/going-live.md' => { as_superuser => 1, setup => q{create role worker; select queue_create('mail')} },
+	'doc/operations/memory-and-disk.md' => { as_superuser => 1 },
 	'doc/operations/replication.md' => { setup => 'set role app; create table orders (id int)' },
-	'doc/operations/router.md' => { blocks => [ { block => qr/./, not_run => 'it names other hosts, and rolling_deployment has a router' } ] },
+	'doc/operations/several-servers.md' => { blocks => [ { block => qr/./, not_run => 'it needs Citus' } ] },
 
-	# One partition waits for a lease, and another for a retry.
+	# The queue "audit" is damaged. In "orders", one partition waits for a lease, and another for a retry.
 	'doc/operations/troubleshooting.md' => {
-		setup => q{
-			set role app;
-			select queue_push('orders', '{}', p) from unnest('{ann,ann,ann,bob,bob}'::text[]) p;
-			select queue_pop('orders', partition => 'ann', lease => '1 h');
-			select queue_nack(lease_id, retry_after => '1 h') from queue_pop('orders', partition => 'bob')}
+		new_server => 1,
+		as_superuser => 1,
+		prepare => sub {
+			damage_audit($_[0]);
+			$_[0]->safe_psql('shop', $_) foreach q{select queue_push('orders', '{}', p) from unnest('{ann,ann,ann,bob,bob}'::text[]) p},
+			  q{select queue_pop('orders', partition => 'ann', lease => '1 h')},
+			  q{select queue_nack(lease_id, retry_after => '1 h') from queue_pop('orders', partition => 'bob')};
+		}
 	},
-	(map { ("doc/reference/$_.md" => { setup => $jobs }) } qw(flows handlers jobs outcomes steps)),
-	(map { ("doc/reference/$_.md" => { setup => $payments . $push_payments }) } qw(node python)),
-	'doc/tour.md' => {
-		setup => q{set role app; select queue_push('mail', '{"to": "ann@example.com"}')},
-		blocks => [ { block => qr/runner\.run/, until => acked('mail', 1) } ]
+	'doc/python.md' => {
+		blocks => [
+			{ block => qr/^runner = Runner/m, after => 'runner.run()', until => $is_confirmed },
+			{
+				block => qr/AsyncRunner/,
+				sql => q{insert into orders values (2, 'bob@example.org'); select queue_push('confirmations', '{"order": 2}')},
+				after => "import asyncio\nasyncio.run(runner.run())",
+				until => $is_confirmed
+			} ]
 	},
+	(map { ("doc/reference/$_.md" => { setup => $jobs }) } qw(handlers jobs)),
 };

@@ -6,7 +6,7 @@ import * as qlog from 'qlog-pg';
 import { isAnnounced, takePart, until } from './rounds.mjs';
 
 const ROUTER = { connectionString: process.env.ROUTER };
-const [PLAIN, KEPT, LONG, FRAGILE, UNIQUE, PAUSED, STREAM, ROUTED] = 'plain kept long fragile unique paused stream routed'
+const [PLAIN, KEPT, LONG, FRAGILE, UNIQUE, PAUSED, STREAM, ROUTED, SHARED] = 'plain kept long fragile unique paused stream routed shared'
   .split(' ').map((name) => `node ${name}`);
 const seen = new Set();
 const ids = {};
@@ -68,6 +68,8 @@ async function fragile(job) {
 async function begin(round) {
   const payloads = (...whats) => whats.map((what) => [round, what]);
   await qlog.pauseQueue(db, PAUSED, { side: 'pop' });
+  await qlog.pauseQueue(db, SHARED, { side: 'pop', group: 'audit' });
+  await qlog.push(db, SHARED, [round, 'paused group']);
 
   const tx = await db.connect();
   await tx.query('BEGIN');
@@ -97,10 +99,12 @@ async function finish(round) {
   assert.equal((await qlog.queueCounts(db, PAUSED)).blocked, 1);
   await qlog.resumeQueue(db, PAUSED, { partition: 'paused' });
   await qlog.resumeQueue(db, PAUSED);
+  await qlog.resumeQueue(db, SHARED, { group: 'audit' });
   assert.equal(await qlog.jobSend(db, LONG, ids.waiting, 'go', round), 'sent');
   see(round, 'mended');
-  const dead = (await qlog.deadLetters(db, FRAGILE)).map((letter) => letter.message_id);
-  assert.equal(await qlog.redrive(db, FRAGILE, { ids: dead }), 2);
+  const [first] = await qlog.deadLetters(db, FRAGILE);
+  assert.equal(await qlog.redrive(db, FRAGILE, { ids: [first.message_id] }), 1);
+  assert.equal(await qlog.redrive(db, FRAGILE), 1);
 
   await assert.rejects(qlog.push(db, UNIQUE, [round, 'twin'], { dedupId: round, onDuplicate: 'error' }), { code: '23505' });
   await qlog.pushBatch(db, UNIQUE, [[round, 'final']], { dedupIds: [round], onDuplicate: 'replace' });
@@ -142,6 +146,7 @@ const runners = [
     [PAUSED]: plain,
     [STREAM]: plain,
   }, { onDeath: (job) => see(...job.payload, 'dead') }),
+  new qlog.Runner({}, { [SHARED]: plain }, { group: 'audit', concurrency: 1 }),
   new qlog.Runner(ROUTER, { [ROUTED]: plain }, { concurrency: 2 }),
 ];
 

@@ -10,8 +10,8 @@ import qlog_pg as qlog
 from rounds import is_announced, take_part, until
 
 ROUTER = os.environ["ROUTER"]
-PLAIN, KEPT, LONG, FRAGILE, UNIQUE, PAUSED, STREAM, ROUTED = (
-    f"python {name}" for name in "plain kept long fragile unique paused stream routed".split()
+PLAIN, KEPT, LONG, FRAGILE, UNIQUE, PAUSED, STREAM, ROUTED, SHARED = (
+    f"python {name}" for name in "plain kept long fragile unique paused stream routed shared".split()
 )
 seen = set()
 ids = {}
@@ -96,6 +96,8 @@ def on_death(job, error):
 def begin(number):
     db = connection()
     qlog.pause_queue(db, PAUSED, side="pop")
+    qlog.pause_queue(db, SHARED, side="pop", group="audit")
+    qlog.push(db, SHARED, [number, "paused group"])
     with db.transaction():
         qlog.push_batch(db, PLAIN, [[number, what] for what in ("plain", "retried", "refused", "held")])
         qlog.push(db, PLAIN, [number, "refused key"], partition="refused")
@@ -122,10 +124,12 @@ def finish(number):
     assert qlog.queue_counts(db, PAUSED).blocked == 1
     qlog.resume_queue(db, PAUSED, partition="paused")
     qlog.resume_queue(db, PAUSED)
+    qlog.resume_queue(db, SHARED, group="audit")
     assert qlog.job_send(db, LONG, ids["waiting"], "go", number) == "sent"
     seen.add((number, "mended"))
-    dead = [letter.message_id for letter in qlog.dead_letters(db, FRAGILE)]
-    assert qlog.redrive(db, FRAGILE, dead) == 2
+    first, _ = qlog.dead_letters(db, FRAGILE)
+    assert qlog.redrive(db, FRAGILE, [first.message_id]) == 1
+    assert qlog.redrive(db, FRAGILE) == 1
 
     try:
         qlog.push(db, UNIQUE, [number, "twin"], dedup_id=number, on_duplicate="error")
@@ -177,6 +181,7 @@ runners = [
         },
         on_death=on_death,
     ),
+    qlog.Runner("", {SHARED: plain}, group="audit", concurrency=1),
     qlog.Runner(ROUTER, {ROUTED: plain}, concurrency=2),
 ]
 threading.excepthook = exit_with
