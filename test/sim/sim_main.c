@@ -10,8 +10,6 @@
  * one seed at least.  Seeds are numbers from --first (1) on.  The defaults come from SIM_PERCENT, SIM_SECONDS and SIM_SEED, which
  * may be "draw".  A failure tells the command that runs it again, even when it
  * ends the program.
- *
- * --done, or SIM_DONE, leaves out the seeds that a run with this --percent has covered.
  */
 #define _POSIX_C_SOURCE 200809L
 
@@ -41,7 +39,6 @@
 typedef struct Arguments
 {
 	uint64_t	percent;
-	uint64_t	done;			/* per cent of the seeds that another run has covered */
 	uint64_t	seconds;		/* 0 = a fixed number of seeds */
 	uint64_t	first;
 	uint64_t	seed;
@@ -194,13 +191,6 @@ run_all(const Arguments *args)
 			share.until = now() + (double) args->seconds / scenarios;
 		else if (s->seeds * args->percent >= 100)
 			share.seeds = s->seeds * args->percent / 100;
-
-		/* A scenario with few seeds repeats them, because their size may differ from run to run. */
-		if (s->seeds >= 10 && s->seeds * args->done / 100 < share.seeds)
-		{
-			share.first += s->seeds * args->done / 100;
-			share.seeds -= s->seeds * args->done / 100;
-		}
 		(void) snprintf(name, sizeof(name), "%s: %s", s->name, s->title);
 		unit_run_with(name, run_share, &share);
 	}
@@ -230,7 +220,7 @@ run_again(const Arguments *args)
 static int
 usage(void)
 {
-	fputs("usage: sim_main [--percent N | --seconds N] [--first SEED] [--done N] [--scenario NAME]\n"
+	fputs("usage: sim_main [--percent N | --seconds N] [--first SEED] [--scenario NAME]\n"
 		  "       sim_main --scenario NAME --seed SEED [--step STEP]\n"
 		  "       sim_main --list\n", stderr);
 	return 2;
@@ -269,8 +259,6 @@ read_option(Arguments *args, const char *option, const char *value)
 		args->seconds = number;
 	else if (strcmp(option, "--percent") == 0)
 		args->percent = number;
-	else if (strcmp(option, "--done") == 0)
-		args->done = number;
 	else if (strcmp(option, "--first") == 0)
 		args->first = number;
 	else if (strcmp(option, "--step") == 0)
@@ -306,7 +294,7 @@ main(int argc, char **argv)
 	if (argc == 2 && strcmp(argv[1], "--list") == 0)
 		return list();
 	if (!read_variable(&args, "--percent", "SIM_PERCENT") || !read_variable(&args, "--seconds", "SIM_SECONDS") ||
-		!read_variable(&args, "--first", "SIM_SEED") || !read_variable(&args, "--done", "SIM_DONE"))
+		!read_variable(&args, "--first", "SIM_SEED"))
 		return usage();
 	for (int i = 1; i < argc; i += 2)
 	{
