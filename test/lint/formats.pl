@@ -83,7 +83,7 @@ rule('a format that differs from that of the last release has a new version numb
 	unversioned(recorded("test/stored/$releases[-1].formats"), $today));
 
 my $longer = formats_of($vectors =~ s/(```hex effect nack\n[^`]*)/${1}00\n/r, $header);
-rule('one more byte in an effect would be noticed', join(',', unversioned($today, $longer)) eq 'data directory,effect nack' ? () : 'it is not');
+die "one more byte in an effect is not noticed\n" unless join(',', unversioned($today, $longer)) eq 'data directory,effect nack';
 
 rule('a test opens the clusters of each release', grep { index($tests, "QlogArchived->new('$_')") < 0 } @releases);
 

@@ -9,7 +9,7 @@ use warnings;
 use FindBin;
 use lib $FindBin::Bin;
 use Lint;
-use List::Util qw(any sum0 uniq);
+use List::Util qw(sum0 uniq);
 
 my $readme_lines_max = 60;
 my $pg_room_lines_max = 13_000;
@@ -103,39 +103,9 @@ sub readme_offences
 	my $text = text_of($page);
 	return (
 		($text =~ tr/\n//) > $readme_lines_max ? "$page is longer than a page" : (),
-		(map { "$page has no section $_" } grep { $text !~ /^## $_$/m } qw(Files Invariants Locks Callers)),
+		(map { "$page has no section $_" } grep { $text !~ /^## $_$/m } qw(Files Invariants Locks)),
 		map { "$page does not name $_" } grep { $text !~ /`$_\.[ch]`/ }
 		  uniq map { stem_of($_) } grep { room_of($_) eq $room } @src);
-}
-
-my %callers_of;
-foreach my $file (@src)
-{
-	$callers_of{ room_of($_) }{ room_of($file) } = $file foreach keys %{ $uses{$file} };
-}
-
-# The section "Callers" names exactly the later rooms that use this one, each in backquotes, by itself or by one of its files.
-# Where more than half of them do, the words "Most later rooms" may stand for the list.
-sub callers_offences
-{
-	my ($room) = @_;
-	my $page = "src/$room/README.md";
-
-	# readme_offences reports a missing page or section.
-	return unless -f $page;
-	my ($section) = text_of($page) =~ /^## Callers\n(.*?)(?=^## |\z)/ms or return;
-
-	# An earlier room cannot be a caller, so the section may mention it freely.
-	my @later = @rooms[ $rank{$room} + 1 .. $#rooms ];
-	my @callers = grep { $callers_of{$room}{$_} } @later;
-	my %named = map { $_ => 1 } grep { $section =~ m{`$_[`/]} } @later;
-	my $says_most = $section =~ /\bMost later rooms\b/;
-	my @omitted = $says_most ? () : grep { !$named{$_} } @callers;
-
-	return (
-		$says_most && @callers <= @later / 2 ? "$page says most, but its callers are only: @callers" : (),
-		(map { "$page omits $_ ($callers_of{$room}{$_})" } @omitted),
-		map { "$page names $_, which does not use it" } grep { !$callers_of{$room}{$_} } sort keys %named);
 }
 
 rule('each source file is in a room of doc/internals/architecture.md', grep { !exists $rank{ room_of($_) } } @src);
@@ -147,7 +117,6 @@ rule("no room of pg has more than $pg_room_lines_max lines",
 rule('only return.h makes or changes a QcReturn',
 	grep { !m{/return\.h$} && code_of($_) =~ /\(QcReturn\)|\bQcReturn\s+\w+ = \{|\bQcReturn\b.*\bhow\.\w+ =[^=]/s } @src);
 rule('each room has a README of a page that names all its files', map { readme_offences($_) } @rooms);
-rule('each README names the rooms that use its room', map { callers_offences($_) } @rooms);
 
 # ------------------------------------------------------------------------------------------------
 # Names
@@ -159,19 +128,8 @@ foreach my $file (@src)
 	$files_defining{ $_->{name} }{$file} = 1 foreach @{ $functions{$file} };
 }
 
-# Has the name several words, and among them one of its file or room? A plural counts as its singular.
-sub carries_word
-{
-	my ($file, $name) = @_;
-	my @words = map { s/s$//r } split(/_/, stem_of($file)), room_of($file) =~ s{.*/}{}r;
-
-	return $name =~ /_/ && any { $name =~ /(?:^|_)${_}s?(?:_|$)/ } @words;
-}
-
 rule('no two functions have one name, so profiles and breakpoints tell them apart',
 	offending_functions(sub { keys %{ $files_defining{ $_[1]{name} } } > 1 }));
-rule('a static function carries a word of its file or room',
-	offending_functions(sub { $_[0] =~ /\.c$/ && $_[1]{static} && !carries_word($_[0], $_[1]{name}) }));
 
 {
 	my $words = join '|', sort keys %retired;

@@ -101,7 +101,7 @@ rule('the imports of a package form no circle', sort keys %imported);
 
 rule('both packages have each room', grep { !-d } map { ("src/clients/python/qlog_pg/$_", "src/clients/node/lib/$_") } grep { $_ ne 'top' } @rooms);
 
-my $does_io = qr/^\s*(?:import|from) (?:psycopg|socket|os|threading|asyncio|logging|time)\b
+my $does_io = qr/^\s*(?:import|from)\s(?:psycopg|socket|os|threading|asyncio|logging|time)\b
   | require\('(?:pg|node:(?:net|fs|timers|child_process))
   | \b(?:await|setTimeout|setInterval|console\.\w+|performance\.now|Date\.now)[ (]/x;
 rule('the rules do no I/O, and read no clock',

@@ -62,7 +62,7 @@ rule('each variable in qlog_jobs has a qualified type', unqualified_in($jobs));
 my $sample = 'CREATE FUNCTION f() RETURNS int LANGUAGE plpgsql AS $$ DECLARE a int; b pg_catalog.text; c uuid := 1;
 	BEGIN DECLARE d steps[]; e pg_catalog.text COLLATE "C"; f int4; BEGIN END; END $$;';
 my $found = join ' ', map { /: (\w)/ } unqualified_in($sample);
-rule('that rule tells a qualified type from an unqualified one', $found eq 'c d e f' ? () : "it has found: $found");
+die "qualified types are not told from unqualified ones: $found\n" if $found ne 'c d e f';
 
 rule('each SECURITY DEFINER routine sets the search path of qlog_jobs',
 	@definers ? () : 'none was found',

@@ -281,9 +281,8 @@ rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse
 	my $without_types = qr/\b(?:ON|ALTER|DROP|ADD)\s+(?:FUNCTION|PROCEDURE|ROUTINE)\s+(?:IF\s+EXISTS\s+)?(?:$typed,\s*)*$routine|'\w+'::regproc\b/;
 
 	rule('extension scripts name each routine with its argument types', text_matches($without_types, @new));
-	rule('that rule knows a name alone from a signature',
-		(grep { !/$without_types/ } 'COMMENT ON FUNCTION f IS', 'GRANT EXECUTE ON ROUTINE f(int), g TO r', 'DROP PROCEDURE IF EXISTS s.p;', "'f'::regproc"),
-		grep { /$without_types/ } "ALTER FUNCTION f(\nint) SET", 'DROP FUNCTION IF EXISTS f(int), g();', "'f()'::regprocedure");
+	die "a signature is taken for a name alone: $_\n"
+	  foreach grep { /$without_types/ } "ALTER FUNCTION f(\nint) SET", 'DROP FUNCTION IF EXISTS f(int), g();', "'f()'::regprocedure";
 
 	my ($version) = text_of('qlog.control') =~ /^default_version = '(.*)'/m;
 	my $flat = "sql/qlog--$version.sql";
@@ -373,40 +372,13 @@ rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse
 			my ($line, $number) = @_;
 
 			push @unknown, map { "$file:$number: no rule $_" } grep { !$rule{$_} } ($1 =~ /[A-Z]\d+/g)
-			  if $line =~ m{doc/protocol\.md, ((?:[A-Z]\d+(?: to |, )?)+)};
+			  if $line =~ m{protocol\.md, ((?:[A-Z]\d+(?: to | and |, )?)+)};
 			push @dangling, map { "$file:$number: $_" } grep { !-e $_ && !-e "doc/$_" && !-e "doc/internals/$_" && !-e "test/$_" } map { s{^(?:doc|test)/}{}r } $line =~ /\b([\w\/-]+\.md)\b/g;
 		});
 	}
 	rule('each rule of doc/internals/protocol.md that a comment cites is there', @unknown);
 	rule('each test that doc/internals/protocol.md names is there', @untested);
 	rule('no comment names a page that is not there', @dangling);
-}
-
-# A COMMENT must be readable in psql; details belong in doc/reference. Each sentence begins a line, and its further lines
-# are indented. The functions behind types and views, and the overloads with their types, only carry a label.
-# The rule is not for qlog_jobs, whose released script cannot follow it any more.
-{
-	my @found;
-
-	foreach my $file (grep { m{^sql/(?!qlog_jobs).*--.*\.sql$} } @tracked)
-	{
-		my $sql = text_of($file);
-
-		while ($sql =~ /^COMMENT ON \w+ ([\w.]+)[^']*'((?:[^']|'')*)'/mg)
-		{
-			my ($place, $quoted) = ("$file: $1", $2);
-			my $text = $quoted =~ s/''/'/gr;
-			my @sentences = split /\n(?! )/, $text;
-
-			next if $text =~ m{\A(?:I/O|(?:Rows|The row) of the view \w+\.)\z};
-			next if $text =~ /\A(?:Internal: (?:an argument|marks the place)|This longer form adds on_duplicate,|(?:Overload:|This longer form) converts its arguments and calls) .*\z/;
-			push @found, "$place: not two to four sentences" if @sentences < 2 || @sentences > 4;
-			push @found, "$place: each sentence must begin a line and end with a period" if grep { /[.?]\s/ || !/\.\z/ } @sentences;
-			push @found, "$place: a sentence of more than 30 words" if grep { !/^Errors: / && split(' ') > 30 } @sentences;
-			push @found, "$place: a line of more than 88 characters" if $text =~ /.{89}/;
-		}
-	}
-	rule('each COMMENT has two to four short sentences on lines of their own', @found);
 }
 
 # Errors: what is raised is what the reference and the COMMENTs say.

@@ -71,7 +71,7 @@ foreach my $name (sort keys %objects)
 	  map { @{ $objects{$name}{$_} || [] } } qw(D B C);
 }
 
-rule("$library exists", %objects ? () : 'not built');
+die "$library is not built\n" unless %objects;
 rule('the core needs only what symbols.allow lists, and has no global variable', @unknown);
 rule('names of the core begin with qc_, of the store with qs_', sort @global);
 
