@@ -5,8 +5,6 @@ export interface TelemetryOptions {
   tracerProvider?: TracerProvider;
   /** The global one by default, which must already be registered. */
   meterProvider?: MeterProvider;
-  /** The set of names and counts. There is only one. */
-  conventions?: '1.5';
   /** Each run of a job begins a trace, which links to the push. */
   traceEachRun?: boolean;
 }

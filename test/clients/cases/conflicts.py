@@ -1,4 +1,4 @@
-"""Conflicts, and the option server_conflicts. The database needs qlog_jobs."""
+"""Conflicts. The database needs qlog_jobs."""
 
 import json
 import os
@@ -38,14 +38,6 @@ class Conflicts(Case):
         self.assertEqual(self.done(), list(range(12)))
         self.assertEqual(self.seen("death") + self.seen("log", "text", level="error"), [])
 
-    def test_each_conflict_counts_with_the_option_off(self) -> None:
-        self.hold_lock()
-        self.new_queue(retry_limit=1)
-        self.push([1], ["sql", LOCK])
-        self.push([2], ["sql", "DO $$ BEGIN RAISE deadlock_detected; END $$"])
-        self.work_off(server_conflicts=False)
-        self.assertEqual((sorted(self.seen("call", "attempt")), sorted(self.dead(2))), ([1, 1, 2, 2], [1, 2]))
-
     def test_pushes_to_a_full_queue_leave_no_dead_letter(self) -> None:
         def hurry() -> bool:
             self.sql("UPDATE qlog_messages SET visible_at = now() WHERE queue = ANY (%s) AND state = 'retrying'", list(handlers))
@@ -58,19 +50,17 @@ class Conflicts(Case):
                      CREATE CONSTRAINT TRIGGER late AFTER INSERT ON late INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION push();
                      RESET ROLE""")
         at_once, at_commit = f"SELECT {push}", "INSERT INTO late DEFAULT VALUES"
-        for server_conflicts in True, False:
-            self.sql("SELECT queue_set(%s, 'max_bytes', '0')", full)
-            ways = [({}, "sql"), ({"batch": 4}, "sql"), ({}, "step")]
-            handlers = {self.new_queue(retry_limit=0): handler for handler, _ in ways}
-            for queue, (_, step) in zip(handlers, ways):
-                self.push(range(5), [step, at_once], "insert", queue=queue)
-                self.push(range(5, 10), [step, at_commit], "insert", queue=queue)
-            with self.agent(handlers, on_death=True, server_conflicts=server_conflicts):
-                self.until(lambda: self.seen("death") or hurry())
-                self.assertEqual(self.seen("death"), [])
-                self.sql("SELECT queue_reset(%s, 'max_bytes')", full)
-                self.until(lambda: hurry() and len(self.done()) == 30)
-            self.assertEqual((self.done(), set(self.seen("call", "attempt"))), (sorted([*range(10)] * 3), {1}))
+        ways = [({}, "sql"), ({"batch": 4}, "sql"), ({}, "step")]
+        handlers = {self.new_queue(retry_limit=0): handler for handler, _ in ways}
+        for queue, (_, step) in zip(handlers, ways):
+            self.push(range(5), [step, at_once], "insert", queue=queue)
+            self.push(range(5, 10), [step, at_commit], "insert", queue=queue)
+        with self.agent(handlers, on_death=True):
+            self.until(lambda: self.seen("death") or hurry())
+            self.assertEqual(self.seen("death"), [])
+            self.sql("SELECT queue_reset(%s, 'max_bytes')", full)
+            self.until(lambda: hurry() and len(self.done()) == 30)
+        self.assertEqual((self.done(), set(self.seen("call", "attempt"))), (sorted([*range(10)] * 3), {1}))
 
     def test_batch_keeps_its_order(self) -> None:
         holder = self.hold_lock()
@@ -116,8 +106,8 @@ class Conflicts(Case):
         self.assertEqual(sorted(self.seen("call")), [1, 2, 3])
 
     def test_refusals_at_the_start(self) -> None:
-        def error_of(value: object) -> str:
-            config = json.dumps({"options": {"server_conflicts": value}, "queues": {self.queue: {}}, "drain": False})
+        def error_of(**options: object) -> str:
+            config = json.dumps({"options": options, "queues": {self.queue: {}}, "drain": False})
             environment = {**os.environ, "PGUSER": self.role}
             ended = subprocess.run(
                 [*PROGRAM, config], env=environment, capture_output=True, text=True, timeout=PATIENCE, check=False
@@ -126,8 +116,8 @@ class Conflicts(Case):
             return ended.stderr
 
         self.push([1])
-        self.assertRegex(error_of("yes"), "(?i)server_?conflicts must be true or false")
+        self.assertRegex(error_of(server_conflicts=False), "(?i)(unknown|has no) option '?server_?conflicts")
         self.sql("REVOKE EXECUTE ON FUNCTION queue_fail FROM PUBLIC")
         self.addCleanup(self.sql, "GRANT EXECUTE ON FUNCTION queue_fail TO PUBLIC")
-        self.assertIn("permission denied for function queue_fail", error_of(False))
+        self.assertIn("permission denied for function queue_fail", error_of())
         self.assertEqual(self.stat("popped"), (0,))

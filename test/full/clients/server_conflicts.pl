@@ -1,4 +1,4 @@
-# Conflicts in the runners, and their option server_conflicts, with Python's threads, with asyncio and with Node.js.
+# Conflicts in the runners, with Python's threads, with asyncio and with Node.js.
 # Needs: python3-psycopg
 # Needs from npm: pg@8
 

@@ -293,11 +293,11 @@ runTests(
       await assert.rejects(pushBatch(db, queue, [1, 2], { partitions: ['only one'] }));
       const counts = await measured('messaging.client.sent.messages', queue);
       assert.deepEqual([counts.ok, Object.values(counts)], [undefined, [2]]);
-      assert.throws(() => instrument({ conventions: '1.4' }), /conventions must be/);
+      assert.throws(() => instrument({ conventions: '1.5' }), /unknown options: conventions/);
     },
 
     async 'the tries of a step are retries'(queue) {
-      instrument({ conventions: '1.5' });
+      instrument();
       await push(db, queue, 1);
       const fail = () => assert.fail('no stock');
       await workOff(queue, (job) => job.step('fails', fail, { retries: 1, backoff: '1 ms' }));

@@ -361,13 +361,13 @@ class Conventions:
         assert linked == {span.context.span_id for span in pushes}
 
     def test_a_failed_push_is_counted(self):
-        self.instrument(conventions="1.5")
+        self.instrument()
         with pytest.raises(psycopg.Error):
             push_batch(_db, self.queue, [1, 2], headers=[{}])
         [(kind, point)] = self.points("messaging.client.sent.messages").items()
         assert kind.startswith("psycopg.errors.") and point.value == 2
-        with pytest.raises(ValueError, match="conventions must be"):
-            self.instrument(conventions="1.4")
+        with pytest.raises(TypeError, match="conventions"):
+            self.instrument(conventions="1.5")
 
 
 class TestThreads(Each, Conventions, flavors.Threads, Watched):

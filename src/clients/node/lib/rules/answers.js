@@ -9,7 +9,6 @@ const { lacksExtension, someCause, stateForServer } = require('./errors');
  * @property {unknown} error What the call has thrown.
  * @property {boolean} isCancelled Its messages are no longer ours.
  * @property {boolean} isBlameless Its transaction has failed through no fault of the job.
- * @property {boolean} serverConflicts The option of the runner.
  * @property {boolean} [skipsWaits] The run is the drain() of a test.
  */
 
@@ -43,7 +42,7 @@ function isFinal(error) {
  * @returns {Answer}
  */
 function answerFor(failure) {
-  const { error, isCancelled, isBlameless, serverConflicts, skipsWaits } = failure;
+  const { error, isCancelled, isBlameless, skipsWaits } = failure;
   if (error instanceof Unavailable) {
     // A drain() that skips waits could not end a pause of the whole queue, so it asks for none.
     const { seconds, onlyPartition } = skipsWaits ? { seconds: 0, onlyPartition: true } : error;
@@ -63,7 +62,7 @@ function answerFor(failure) {
   if (lacksExtension(error) && !(error instanceof Reject)) {
     return { kind: 'release', cause: 'blameless', delay: EXTENSION_DELAY };
   }
-  const state = stateForServer(error, serverConflicts);
+  const state = stateForServer(error);
   if (state && !isFinal(error)) return { kind: 'release', cause: 'conflict', state };
   return { kind: isFinal(error) ? 'reject' : 'nack', cause: 'error' };
 }

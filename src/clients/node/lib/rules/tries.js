@@ -61,10 +61,9 @@ function toRetryRules(options, stepRetries) {
 /**
  * Is this error of a step's function a failed try? The others are about the job or the runner.
  * @param {unknown} error
- * @param {boolean} serverConflicts
  */
-function isFailedTry(error, serverConflicts) {
-  if (stateForServer(error, serverConflicts)) return false;
+function isFailedTry(error) {
+  if (stateForServer(error)) return false;
   const isAnswer = [Reject, Snooze, Suspension].some((Class) => error instanceof Class);
   const isLeaseLost = sqlstate(error) === SQLSTATE.leaseLost;
   return !(isAnswer || isLeaseLost || isConflict(error) || lacksExtension(error));
@@ -74,16 +73,15 @@ function isFailedTry(error, serverConflicts) {
  * Has a deferred constraint (23) or trigger refused the COMMIT of a step? Then it is certain
  * that the step has not committed. After the loss of a connection, say, it is not.
  * @param {unknown} error
- * @param {boolean} serverConflicts
  */
-function isRefusedCommit(error, serverConflicts) {
+function isRefusedCommit(error) {
   if (sqlstate(error).startsWith('23')) return true;
   // A trigger may raise any SQLSTATE, so its error is known by the context of a function.
   const { severity, where } = Object(error);
   // pg has the severity only in the server's language. In another one, the SQLSTATE must tell.
   const isFatal =
     severity !== 'ERROR' && (severity === 'FATAL' || ENDS_SESSION.test(sqlstate(error)));
-  return Boolean(where) && !isFatal && isFailedTry(error, serverConflicts);
+  return Boolean(where) && !isFatal && isFailedTry(error);
 }
 
 module.exports = { STEP_OPTIONS, checkRetries, isFailedTry, isRefusedCommit, toRetryRules };

@@ -14,7 +14,6 @@ function answer(error, facts = {}) {
     error,
     isCancelled: false,
     isBlameless: false,
-    serverConflicts: true,
     ...facts,
   };
   return Object.values(answerFor(failure)).join(' ');
@@ -33,7 +32,7 @@ test('a job that is not to blame is released', () => {
   assert.equal(answer(new Error(), { isCancelled: true, isBlameless: true }), 'release cancelled');
 });
 
-test('a push that qlog refuses waits, with or without serverConflicts', () => {
+test('a push that qlog refuses waits', () => {
   const pushes = {
     53100: 'could not push to a queue',
     53200: 'could not commit queue work',
@@ -44,9 +43,7 @@ test('a push that qlog refuses waits, with or without serverConflicts', () => {
     const refused = Object.assign(new Error(message), { code });
     const wrapped = Object.assign(new Error('query failed', { cause: refused }), { code: 'MINE' });
     for (const error of [refused, wrapped]) {
-      for (const serverConflicts of [true, false]) {
-        assert.equal(answer(error, { serverConflicts }), `release conflict ${code}`);
-      }
+      assert.equal(answer(error), `release conflict ${code}`);
     }
     assert.equal(answer(new Error(message)), 'nack error');
   }
@@ -64,7 +61,6 @@ test('a conflict is left to the server, also from below an ORM', () => {
   for (const code of ['40001', '40P01', '55P03', '53100', '53200']) {
     for (const error of [withCode(code), new Error('query failed', { cause: withCode(code) })]) {
       assert.equal(answer(error), `release conflict ${code}`);
-      assert.equal(answer(error, { serverConflicts: false }), 'nack error');
     }
   }
 });

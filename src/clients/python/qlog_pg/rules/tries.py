@@ -96,19 +96,19 @@ def retries_for(step: str, options: StepOptions, of_handler: int | None) -> Retr
     return None
 
 
-def counts_as_try(error: BaseException, server_conflicts: bool) -> bool:
+def counts_as_try(error: BaseException) -> bool:
     """Has a step failed with this error? The others are decisions, or no fault of the step."""
     if not isinstance(error, Exception) or isinstance(error, (Reject, Snooze, Blameless)):
         return False
-    if state_for_server(error, server_conflicts) is not None:
+    if state_for_server(error) is not None:
         return False
     return not (is_conflict(error) or sqlstate(error) == LEASE_LOST or lacks_extension(error))
 
 
-def refuses_rows(error: BaseException, server_conflicts: bool) -> bool:
+def refuses_rows(error: BaseException) -> bool:
     """A step's commit has failed. Is it certain that nothing has committed, due to its own rows?"""
     if sqlstate(error).startswith(_VIOLATED_CONSTRAINT):
         return True
 
     # A deferred trigger may raise any SQLSTATE, also that of a lost connection or of a limit.
-    return is_from_function(error) and counts_as_try(error, server_conflicts)
+    return is_from_function(error) and counts_as_try(error)

@@ -31,10 +31,8 @@ def test_answer_for(error, facts, answer):
 def test_a_conflict_is_left_to_the_server(state):
     error = with_state(state)
     assert answer_for(error) == Answer("conflict", full_reason(error), sqlstate=state)
-    assert answer_for(error, server_conflicts=False) == Answer("nack", full_reason(error))
 
 
-@pytest.mark.parametrize("server_conflicts", [True, False])
 @pytest.mark.parametrize(
     "state, words",
     [
@@ -44,11 +42,11 @@ def test_a_conflict_is_left_to_the_server(state):
         ("55000", 'queue "mail" is paused'),
     ],
 )
-def test_a_push_that_qlog_refuses_for_now_waits(state, words, server_conflicts):
+def test_a_push_that_qlog_refuses_for_now_waits(state, words):
     wrapper = RuntimeError("could not send")
     wrapper.__cause__ = with_state(state, words)
     for error in wrapper, wrapper.__cause__:
-        answer = answer_for(error, server_conflicts=server_conflicts)
+        answer = answer_for(error)
         assert (answer.kind, answer.sqlstate, words in answer.detail) == ("conflict", state, True)
     assert answer_for(ValueError(words)).kind == "nack"
 

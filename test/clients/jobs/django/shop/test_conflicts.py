@@ -27,12 +27,11 @@ def call_service() -> None:
 
 class Conflicts(WorkerTestCase):
     def test_only_the_last_conflict_finishes_a_task(self) -> None:
-        for options, calls in ({"server_conflicts": False}, 1), ({}, 17):
-            result = deadlock.enqueue()
-            drain(result, retry_limit=0, **options)
-            notes = Note.objects.filter(text__startswith=result.id).order_by("pk")
-            self.assertEqual([note.text.split()[1].split("/")[0] for note in notes], ["RUNNING"] * calls + ["FAILED"])
-            self.assertEqual((result.status, result.errors[0].exception_class), ("FAILED", OperationalError))
+        result = deadlock.enqueue()
+        drain(result, retry_limit=0)
+        notes = Note.objects.filter(text__startswith=result.id).order_by("pk")
+        self.assertEqual([note.text.split()[1].split("/")[0] for note in notes], ["RUNNING"] * 17 + ["FAILED"])
+        self.assertEqual((result.status, result.errors[0].exception_class), ("FAILED", OperationalError))
 
     def test_a_refusal_rolls_back_and_finishes_no_task(self) -> None:
         refusals.extend(["3600", None])

@@ -133,7 +133,7 @@ class Results(WorkerTestCase):
 
     def test_failed_follows_a_conflict_that_counts_and_a_bad_snooze(self):
         results = conflict.enqueue(), snooze_badly.enqueue()
-        drain(*results, retry_limit=0, server_conflicts=False)
+        drain(*results, retry_limit=0)
         self.assertEqual([(each.status, endings(each)) for each in results], [("FAILED", ["FAILED"])] * 2)
         self.assertEqual(len(mail.outbox), 2)
 
