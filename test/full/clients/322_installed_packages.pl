@@ -29,10 +29,6 @@ shell("mkdir -p qlog/src/clients; cp -r '$ENV{TEST_INPUTS}/doc/clients/python' '
 shell('cd qlog; git init -q; git add .; git commit -qm source');
 shell('python3 -m pip wheel --no-build-isolation -w dist qlog/src/clients/python; npm pack ./qlog/src/clients/node');
 
-# The package's dependency comes from a file too.
-my $libraries = (run_command([ 'node', '-p', 'require.resolve("pg/package.json")' ]))[0] =~ s{/pg/package\.json$}{}r;
-shell("tar -czf lossless-json.tgz -C '$libraries' lossless-json");
-
 # The newest npm allows less by default than the one that comes with Node.js.
 my $npm = (run_command([ 'node', '-p', 'require.resolve("npm/package.json")' ]))[0] =~ s{package\.json$}{bin/npm-cli.js}r;
 my (undef, $page) = page_blocks('doc/reference/packages.md#install', 'sh');
@@ -50,7 +46,7 @@ foreach my $name (@names)
 {
 	my ($install, $types) = $name =~ /^python/
 	  ? ('python3 -m pip install --no-build-isolation --target', 'qlog_pg/py.typed')
-	  : ("node '$npm' install ./lossless-json.tgz --prefix", 'node_modules/qlog-pg/index.d.ts');
+	  : ("node '$npm' install --prefix", 'node_modules/qlog-pg/index.d.ts');
 
 	shell("$install $name $sources{$name}");
 	ok(-e "$dir/$name/$types", "$name is installed with its types");

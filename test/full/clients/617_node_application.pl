@@ -23,9 +23,7 @@ END { local $?; $_->kill_kill(grace => 1) foreach values %running; }
 local @ENV{qw(npm_config_offline npm_config_legacy_peer_deps npm_config_audit npm_config_update_notifier npm_config_cache)} =
   ('true', 'true', 'false', 'false', "$dir/cache");
 local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE PORT)} = ($node->host, $node->port, $node->sql('select current_user'), 'postgres', 0);
-my $libraries = (run_command([ 'node', '-p', 'require.resolve("pg/package.json")' ]))[0] =~ s{/pg/package\.json$}{}r;
-system_or_bail('tar', '-czf', "$dir/lossless-json.tgz", '-C', $libraries, 'lossless-json');
-system_or_bail('sh', '-ec', "cd '$dir'; npm install --prefix . --install-links ./lossless-json.tgz '$ENV{TEST_INPUTS}/doc/clients/node'; cp node_modules/qlog-pg/example/* .");
+system_or_bail('sh', '-ec', "cd '$dir'; npm install --prefix . --install-links '$ENV{TEST_INPUTS}/doc/clients/node'; cp node_modules/qlog-pg/example/* .");
 ok(!-l "$dir/node_modules/qlog-pg", 'the package is installed as a copy');
 $node->sql(slurp_file("$dir/schema.sql"));
 

@@ -4,7 +4,7 @@
 const assert = require('node:assert/strict');
 const { Runner, assertPushed, push, pushBatch } = require('..');
 const { db, sql, until, newQueue, stat } = require('./support/database');
-const { reasons, workOff, runTests, write, written } = require('./support/running');
+const { reasons, workOff, runTests } = require('./support/running');
 
 const LARGE = 2n ** 53n + 1n;
 
@@ -109,15 +109,17 @@ runTests(
       }
     },
 
-    async 'a payload that cannot be read exactly does not fail an ordinary one'(queue) {
+    async 'an integer stays exact at any depth'(queue) {
       await sql(
         'SELECT qlog.queue_push($1::text, $2::text)',
         queue,
         `${'['.repeat(9000)}${LARGE}${']'.repeat(9000)}`,
       );
-      await push(db, queue, 1);
-      await workOff(queue, (job) => write(job));
-      assert.deepEqual([await written(queue), await stat(queue, 'acked, nacked')], [[1], '1 2']);
+      let found;
+      await workOff(queue, ({ payload }) => {
+        for (found = payload; Array.isArray(found);) [found] = found;
+      });
+      assert.deepEqual([found, await stat(queue, 'acked, nacked')], [LARGE, '1 0']);
     },
   },
   1,

@@ -17,12 +17,10 @@ class Job {
   }
 
   /**
-   * Throws if the JSON of the message could not be read.
    * @param {Call} call
    * @param {import('../rules/lease').Message} message
    */
   constructor(call, message) {
-    if (message.error) throw message.error;
     const { lease } = call.lane;
     const hex = message.payload_bytes?.slice('\\x'.length);
     this.#call = call;
@@ -118,8 +116,7 @@ for (const name of /** @type {const} */ (['step', 'sleep', 'waitFor', 'waitForAn
  */
 function deadJob(lease, message) {
   const endedCall = /** @type {Call} */ ({ lane: { lease } });
-  // A message may have died because its JSON could not be read.
-  return new Job(endedCall, { ...message, error: undefined });
+  return new Job(endedCall, message);
 }
 
 class Batch {

@@ -1,9 +1,9 @@
 // JSON in which integers stay exact. Those that a Number would round are BigInts, and only they
-// need the slower library.
+// need more than JSON.parse and JSON.stringify.
 'use strict';
 
+const { randomUUID } = require('node:crypto');
 const { types } = require('node:util');
-const losslessJson = require('lossless-json');
 
 /** @typedef {import('../rules/lease').Message} Message */
 /** @typedef {'bigint' | 'number'} LargeIntegers What they become. A Number may be rounded. */
@@ -11,7 +11,9 @@ const losslessJson = require('lossless-json');
 // Number.MAX_SAFE_INTEGER has 16 digits, and begins with a 9.
 const MANY_DIGITS = new RegExp('\\d'.repeat(16));
 const PLAIN = / (Object|Array|Number|String|Boolean)]$/;
-const LARGE_INTEGER = /(?:^|[:,[])\s*-?(?:9\d{15}|\d{17,})\s*(?:$|[,\]}])/;
+const LARGE_INTEGER = /(?:^|[:,[])\s*(-?(?:9\d{15}|\d{17,}))(?=\s*(?:$|[,\]}]))/g;
+const QUOTE = 0x22;
+const BACKSLASH = 0x5c;
 
 /**
  * Might JSON.parse round an integer of this text?
@@ -19,20 +21,56 @@ const LARGE_INTEGER = /(?:^|[:,[])\s*-?(?:9\d{15}|\d{17,})\s*(?:$|[,\]}])/;
  */
 function mayRound(text) {
   // The first pattern is much faster, because it lets V8 skip ahead.
-  return MANY_DIGITS.test(text) && LARGE_INTEGER.test(text);
+  return MANY_DIGITS.test(text) && text.search(LARGE_INTEGER) >= 0;
 }
 
 /**
- * Returns a BigInt for an integer that a Number would round, and else a Number.
+ * Returns the JSON with a string for each integer that a Number would round.
  * @param {string} text
+ * @param {string} mark What these strings begin with.
  */
-function parseNumber(text) {
-  const isInteger = !/[.e]/i.test(text);
-  return isInteger && !Number.isSafeInteger(Number(text)) ? BigInt(text) : Number(text);
+function markLargeIntegers(text, mark) {
+  let marked = '';
+  let copied = 0;
+  let at = 0;
+  let isInString = false;
+  LARGE_INTEGER.lastIndex = 0;
+  for (let found; (found = LARGE_INTEGER.exec(text));) {
+    const digits = found[1];
+    const end = LARGE_INTEGER.lastIndex;
+    for (; at < found.index; at++) {
+      const code = text.charCodeAt(at);
+      if (code === BACKSLASH) at++;
+      else if (code === QUOTE) isInString = !isInString;
+    }
+    at = end;
+    if (isInString || (digits.length <= 17 && Number.isSafeInteger(Number(digits)))) continue;
+    marked += `${text.slice(copied, end - digits.length)}"${mark}${digits}"`;
+    copied = end;
+  }
+  return marked + text.slice(copied);
 }
 
-/** @type {(duplicate: { newValue: unknown }) => unknown} The last one counts, as in JSON.parse. */
-const onDuplicateKey = ({ newValue }) => newValue;
+/**
+ * Replaces each marked string by its BigInt. It does not recurse, so any depth of nesting will do.
+ * @param {unknown} parsed
+ * @param {string} mark
+ */
+function restoreLargeIntegers(parsed, mark) {
+  const root = [parsed];
+  /** @type {any[]} */
+  const holders = [root];
+  for (const holder of holders) {
+    for (const key of Array.isArray(holder) ? holder.keys() : Object.keys(holder)) {
+      const value = holder[key];
+      if (typeof value === 'object' && value !== null) holders.push(value);
+      else if (typeof value === 'string' && value.startsWith(mark)) {
+        holder[key] = BigInt(value.slice(mark.length));
+      }
+    }
+  }
+  return root[0];
+}
 
 /**
  * Like JSON.parse, but large integers become BigInts, unless Numbers are asked for.
@@ -42,7 +80,11 @@ const onDuplicateKey = ({ newValue }) => newValue;
  */
 function parse(text, largeIntegers = 'bigint') {
   if (largeIntegers === 'number' || !mayRound(text)) return JSON.parse(text);
-  return losslessJson.parse(text, null, { parseNumber, onDuplicateKey });
+
+  // A reviver could read each integer's source, but its call for every value takes several times as
+  // long. So the integers pass as strings, with a mark that no payload can know.
+  const mark = randomUUID().slice(-12);
+  return restoreLargeIntegers(JSON.parse(markLargeIntegers(text, mark)), mark);
 }
 
 /**
@@ -58,6 +100,12 @@ function hasBigInt(value) {
   }
 }
 
+// TypeScript does not declare this function yet.
+const { rawJSON } = /** @type {JSON & { rawJSON(text: string): unknown }} */ (JSON);
+
+/** @type {(key: string, value: unknown) => unknown} */
+const spellBigInt = (_, value) => (typeof value === 'bigint' ? rawJSON(`${value}`) : value);
+
 /**
  * Like JSON.stringify, but it also takes BigInts.
  * @param {unknown} value
@@ -66,9 +114,9 @@ function stringify(value) {
   try {
     return JSON.stringify(value);
   } catch (error) {
-    // JSON.stringify is tried first, because it is much faster.
+    // The replacer is left out at first, because it is slow.
     if (!/BigInt/.test(String(error))) throw error;
-    return losslessJson.stringify(value);
+    return JSON.stringify(value, spellBigInt);
   }
 }
 
@@ -130,38 +178,6 @@ function toBuffer(view) {
   return Buffer.from(view.buffer, view.byteOffset, view.byteLength);
 }
 
-/**
- * May JSON.parse have rounded an integer within this value? Any depth of nesting will do.
- * @param {unknown} parsed
- */
-function mayBeRounded(parsed) {
-  const values = [parsed];
-  for (const value of values) {
-    if (Number.isInteger(value) && !Number.isSafeInteger(value)) return true;
-    if (value && typeof value === 'object')
-      Object.values(value).forEach((each) => values.push(each));
-  }
-  return false;
-}
-
-/**
- * Parses the messages of a pop. A message that cannot be read exactly gets the member `error`
- * instead of its payload and headers, so that its job fails and the others run.
- * @param {string} text
- * @param {LargeIntegers} largeIntegers
- * @returns {Message[]}
- */
-function parseMessages(text, largeIntegers) {
-  try {
-    return parse(text, largeIntegers);
-  } catch (error) {
-    // Thousands of levels of nesting overflow the library's stack, but not that of JSON.parse.
-    return JSON.parse(text).map((/** @type {Message} */ message) =>
-      mayBeRounded(message) ? { ...message, payload: null, headers: null, error } : message,
-    );
-  }
-}
-
 /** Keeps a batch as it was popped, because a failed call may have changed the payloads. */
 class Originals {
   #text;
@@ -191,7 +207,10 @@ class Originals {
       return messages;
     }
     this.#byId ??= new Map(
-      parseMessages(this.#text, this.#largeIntegers).map((each) => [each.message_id, each]),
+      parse(this.#text, this.#largeIntegers).map((/** @type {Message} */ each) => [
+        each.message_id,
+        each,
+      ]),
     );
     const originals = messages.map((message) => this.#byId?.get(message.message_id));
     return /** @type {Message[]} */ (structuredClone(originals));
@@ -202,7 +221,6 @@ module.exports = {
   Originals,
   hasBigInt,
   parse,
-  parseMessages,
   stringify,
   toBuffer,
   toJson,

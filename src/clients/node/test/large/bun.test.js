@@ -44,4 +44,13 @@ runTests({
       await producer.close();
       await new qlog.Runner({}, { [queue]: ({ payload }) => seen.push(payload) }).drain();
       assert.deepEqual(seen, [1, 2, 3]);`),
+
+  'large integers stay exact, and a schedule knows its zone': () =>
+    underBun(`
+      const [queue, seen, payload] = [await newQueue(), [], { id: 2n ** 64n + 1n, float: 1e30 }];
+      await qlog.push(db, queue, payload);
+      await new qlog.Runner({}, { [queue]: (job) => seen.push(job.payload) }).drain();
+      assert.deepEqual(seen, [payload]);
+      const { findZone } = require(${JSON.stringify(require.resolve('../../lib/time/zones'))});
+      assert.equal(findZone('Europe/Berlin')(Date.UTC(2030, 6) / 1000), 7200);`),
 });
