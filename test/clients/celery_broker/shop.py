@@ -6,6 +6,7 @@ import time
 from pathlib import Path
 from typing import Any
 
+import qlog_pg.celery  # noqa: F401 (it registers the scheme postgresql)
 from celery import Celery
 from celery.exceptions import Ignore, Reject
 from kombu import Exchange, Queue

@@ -117,8 +117,8 @@ def test_time_limits_end_the_wait(shop: Shop) -> None:
 
 
 def test_prefetched_tasks_wait_for_the_end_of_an_outage(shop: Shop) -> None:
-    """Only the four running tasks meet the outage. The worker's URL names its transport."""
-    shop.configure(broker_transport=None, broker_url="qlog_pg.celery:Transport+" + direct_url("app"))
+    """Only the four running tasks meet the outage. The worker finds its transport by the URL."""
+    shop.configure(broker_transport=None, broker_url=direct_url("app"))
     for _ in range(28):
         shop.send("step", "done", "gate")
     shop.worker("prefork", "--concurrency=4", "--without-mingle")

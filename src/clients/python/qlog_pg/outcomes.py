@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import json
-import re
 from dataclasses import dataclass, fields
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any, Literal
 from uuid import UUID
 
@@ -79,8 +78,5 @@ def job_values(queue: str | TypedQueue[Any], message_id: UUID | str, group: str 
 
 
 def in_utc(text: str | None) -> datetime | None:
-    """Read a timestamptz of JSON. Before Python 3.11, its fraction must have all six digits."""
-    if text is None:
-        return None
-    padded = re.sub(r"\.\d+", lambda fraction: fraction[0].ljust(7, "0"), text)
-    return datetime.fromisoformat(padded).astimezone(timezone.utc)
+    """Read a timestamptz of JSON."""
+    return None if text is None else datetime.fromisoformat(text).astimezone(UTC)

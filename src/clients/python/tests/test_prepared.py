@@ -21,6 +21,7 @@ PREPARED = "SELECT count(*) FROM pg_prepared_statements"
 EVERYTHING = "SELECT * FROM migrated WHERE id = %s"
 ADD_COLUMN = "ALTER TABLE migrated ADD note text"
 READY_AND_IDLE = b"Z\0\0\0\5I"
+LEAKS_FAILED_STATEMENTS = tuple(map(int, psycopg.__version__.split(".")[:3])) < (3, 3, 10)
 
 
 def setup_module():
@@ -210,7 +211,8 @@ class Each:
         """The statement is of an earlier step, so only the limit of such runs ends the job."""
 
         async def migrate(job):
-            await self.execute(job, ADD_COLUMN)
+            # psycopg would discard its prepared statements if it saw the ALTER.
+            await self.execute(job, f"DO $$ BEGIN {ADD_COLUMN}; END $$")
             await self.prepared(job, EVERYTHING, "1")
 
         async def handle(job):
@@ -237,7 +239,7 @@ class Each:
 
         self.push(99, 1, 0)
         self.work_off(self.one_by_one(handle))
-        assert counts == [0, 99, 0]
+        assert counts == [0, 99 if LEAKS_FAILED_STATEMENTS else 0, 0]
 
 
 class TestThreads(Each, flavors.Threads, RunnerTest):

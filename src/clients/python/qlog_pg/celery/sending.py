@@ -25,7 +25,7 @@ _PUSH_IF_DECLARED = f"""{_PUSH}, expires_at < now() FROM (
 
 def _with_zone(eta: str) -> str:
     """Celery takes a time without a zone for UTC. The server would use the session's zone."""
-    time = datetime.fromisoformat(eta.replace("Z", "+00:00"))
+    time = datetime.fromisoformat(eta)
     return time.replace(tzinfo=time.tzinfo or timezone.utc).isoformat()
 
 
