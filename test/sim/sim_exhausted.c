@@ -58,7 +58,7 @@ look(SimProc *p, Dying *exhausted)
 			exhausted->number = sim_name_number(qc_name_at(st, group->name), group->name_len);
 			exhausted->side = group->dead_partition;
 			exhausted->log = queue->log_id;
-			exhausted->cause = flight->cause;
+			exhausted->cause = qc_cause_without_count(flight->cause);
 			sim_place(st, partition, flight->position, flight->attempt, &flight->hint, &exhausted->place);
 			return true;
 		}

@@ -112,6 +112,21 @@ test_unknown_kind_and_version(void)
 }
 
 static void
+test_first_version_of_inherit_cursor(void)
+{
+	uint8_t		buf[SAMPLE_MAX];
+	size_t		size = sample_effect(QC_EFFECT_INHERIT_CURSOR, buf);
+	QcEffect	effect;
+	QcError		err;
+
+	qc_store_u16(buf + 2, QC_EFFECT_VERSION);
+	CHECK_U64(decode(buf, size, &effect, &err), QC_OK);
+	CHECK_U64(effect.nitems, SAMPLE_ITEMS);
+	qc_store_u16(buf + 2, QC_EFFECT_VERSION_2_0);
+	CHECK_U64(decode(buf, size, &effect, &err), QC_DAMAGED);
+}
+
+static void
 test_end(void)
 {
 	QcEffect	effect;
@@ -208,6 +223,7 @@ main(void)
 	test_every_kind();
 	UNIT_RUN(test_numbers_are_unique_and_named);
 	UNIT_RUN(test_unknown_kind_and_version);
+	UNIT_RUN(test_first_version_of_inherit_cursor);
 	UNIT_RUN(test_end);
 	UNIT_RUN(test_number_of_items_that_overflows);
 	UNIT_RUN(test_no_items);

@@ -35,7 +35,8 @@ static void
 test_progress(void)
 {
 	QcInheritCursor cursor = {PLAIN, QC_DEFAULT_GROUP, FAR + 11};
-	QcInheritCursorItem items[2] = {{.position = FAR, .attempt = 2, .spared = 5, .alone = 1}, {.position = FAR + 10, .attempt = 13}};
+	QcInheritCursorItem items[2] = {{.position = FAR, .attempt = 20, .spared = 5, .alone = 1},
+		{.position = FAR + 10, .attempt = 13, .cause = QC_CAUSE_EXHAUSTED}};
 
 	begin();
 	items[0].due = m.now + QC_HOUR;
@@ -48,7 +49,7 @@ test_progress(void)
 		CHECK(portrait_counts(m.st));
 		CHECK_U64(qc_queue_by_id(m.st, 1)->visible, 4);
 		CHECK(flight->state == QC_FLIGHT_WAITING && flight->due == items[0].due);
-		CHECK(flight->attempt == 2 && flight->spared == 5 && flight->alone == 1);
+		CHECK(flight->attempt == 20 && flight->spared == 5 && flight->alone == 1);
 		CHECK_U64(machine_flight(&m, PLAIN, FAR + 10)->state, QC_FLIGHT_EXHAUSTED);
 		if (round == 0)
 			machine_reload(&m);

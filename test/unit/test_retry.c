@@ -125,7 +125,7 @@ test_limit(void)
 				nack(attempt, 101, 0, 1, QC_DELAY_RULE);
 			expect_flight(101, 0, attempt < 3 ? QC_FLIGHT_RETRY : QC_FLIGHT_EXHAUSTED, attempt);
 		}
-		CHECK_U64(machine_flight(&m, 101, 0)->cause, causes[way]);
+		CHECK_U64(qc_cause_without_count(machine_flight(&m, 101, 0)->cause), causes[way]);
 		CHECK_U64(machine_pop(&m, 1, 0, 9, 1, true), 0);
 		CHECK_U64(exhausted(), 1);
 		CHECK_U64(group()->nready, 0);
@@ -557,7 +557,7 @@ test_drop_counts(void)
 	machine_end(&m);
 }
 
-/* Attempts, causes and due times are in the checkpoint; who is exhausted follows from them. */
+/* Attempts, causes and due times are in the checkpoint, and so is who is exhausted. */
 static void
 test_checkpoint(void)
 {
@@ -570,7 +570,7 @@ test_checkpoint(void)
 	release(2, QC_RELEASE_EXPIRED);
 	machine_reload(&m);
 	expect_flight(101, 0, QC_FLIGHT_EXHAUSTED, 2);
-	CHECK_U64(machine_flight(&m, 101, 0)->cause, QC_DEAD_EXPIRED);
+	CHECK_U64(qc_cause_expiries(machine_flight(&m, 101, 0)->cause), 2);
 	expect_flight(101, 1, QC_FLIGHT_WAITING, 1);
 	CHECK_U64(machine_flight(&m, 101, 1)->cause, QC_DEAD_NACKED);
 	CHECK_U64(machine_flight(&m, 101, 1)->due, m.now + 10 * SECOND);
@@ -578,12 +578,14 @@ test_checkpoint(void)
 	CHECK_U64(exhausted(), 1);
 	CHECK_U64(group()->nwaiting, 3);
 
-	/* the limit is another one now */
+	/* A lower limit ends no message that waits. */
 	qc_queue_by_id(m.st, 1)->options.value[QC_OPT_RETRY_LIMIT] = 0;
 	qc_queue_by_id(m.st, 1)->options.set |= 1u << QC_OPT_RETRY_LIMIT;
 	qc_dirty_queue(m.st, qc_queue_by_id(m.st, 1));
 	machine_reload(&m);
-	CHECK_U64(exhausted(), 3);
+	CHECK_U64(exhausted(), 1);
+	expect_flight(101, 1, QC_FLIGHT_WAITING, 1);
+	expect_flight(101, 2, QC_FLIGHT_WAITING, 1);
 	machine_end(&m);
 }
 

@@ -66,6 +66,7 @@ typedef struct QcReturn
 	bool		refused;		/* its service is unavailable (back_off.h) */
 	bool		holds_key;		/* while it waits after that refusal */
 	uint8_t		split;			/* QcSplit */
+	bool		was_exhausted;	/* in the queue that is being copied */
 } QcReturn;
 
 /* Its consumer reports a failure. */
@@ -104,11 +105,15 @@ qc_return_in_conflict(QcReturnTime at, int64_t delay_us, bool counts)
 	};
 }
 
-/* The copy of a queue takes it over, with the wait that it had. */
+/* The copy of a queue takes it over, with the wait that it had. `cause` is that of its QcInheritCursorItem. */
 static inline QcReturn
-qc_return_inherited(QcReturnTime at, int64_t delay_us, bool postpones, bool holds_key)
+qc_return_inherited(QcReturnTime at, int64_t delay_us, uint8_t cause)
 {
-	return (QcReturn) {.at = at, .delay_us = delay_us, .charge = QC_CHARGE_NOT, .postpones = postpones, .holds_key = holds_key};
+	return (QcReturn)
+	{
+		.at = at, .delay_us = delay_us, .charge = QC_CHARGE_NOT, .postpones = (cause & QC_CAUSE_POSTPONED) != 0,
+			.holds_key = (cause & QC_CAUSE_HOLDS_KEY) != 0, .was_exhausted = (cause & QC_CAUSE_EXHAUSTED) != 0
+	};
 }
 
 /* Its lease ends for a QC_RELEASE_* reason, which decides whether it is charged or spared. */

@@ -21,7 +21,6 @@
 #include "pg/group/progress.h"
 #include "pg/shared/shmem.h"
 
-#include "core/state/group_definition.h"
 
 #define CACHED_PARTITIONS 16384
 
@@ -51,7 +50,6 @@ typedef struct Fill
 	QlogCopyBatch *batch;
 	uint32		ngroups;		/* of the successor */
 	uint64		group_ids[QC_GROUPS_MAX];
-	int64		retry_limits[QC_GROUPS_MAX];
 	uint64		dead_sides[QC_GROUPS_MAX];	/* these ids are 0 until they are needed */
 	uint64		delay_side;
 	int64		dedup_since;	/* where the dedup window begins */
@@ -111,8 +109,6 @@ fill_find_groups(Fill *fill)
 
 		Assert(group != NULL);
 		fill->group_ids[i] = group->id;
-		fill->retry_limits[i] = qc_group_own_options(qlog_state, group) & QC_OPTION_BIT(QC_OPT_RETRY_LIMIT) ?
-			qc_group_options(qlog_state, group)->value[QC_OPT_RETRY_LIMIT] : fill->queue->successor.options.value[QC_OPT_RETRY_LIMIT];
 		fill->dead_sides[i] = group->dead_partition;
 	}
 	qlog_unlock_state();
@@ -154,16 +150,11 @@ fill_move_group(Fill *fill, FillPartition *partition, const QlogSpooledDelivery 
 	uint64		position = partition->fetch[delivery->group]++;
 	QcInheritCursor cursor = {.partition = partition->id, .group = fill->group_ids[delivery->group], .fetch = position + 1};
 	FillMove   *move = fill_find_open_move(fill, cursor);
-	int64		limit = fill->retry_limits[delivery->group];
 
 	if (move == NULL)
 		move = &fill->moves[fill->nmoves++];
 	*move = (FillMove) {.cursor = cursor, .has_flight = !delivery->is_done, .flight = delivery->flight};
 	move->flight.position = position;
-
-	/* Leave one delivery to a retry that was granted under a higher limit. */
-	if (!delivery->is_exhausted && limit >= 0 && move->flight.attempt > limit)
-		move->flight.attempt = (uint32) limit;
 	if (fill->nmoves == lengthof(fill->moves))
 		fill_log_moves(fill);
 }

@@ -113,7 +113,10 @@ reader_flight(JsonbContainer *fields, const char *state, QcInheritCursorItem *fl
 	bool		is_postponed = strcmp(state, "postponed") == 0;
 	bool		is_paused = strcmp(state, "paused") == 0;
 	bool		holds_key = qlog_field_count(fields, "holds_key", 1) != 0;
-	bool		may_wait = is_postponed || strcmp(state, "retry") == 0 || strcmp(state, "exhausted") == 0;
+	bool		is_exhausted = strcmp(state, "exhausted") == 0;
+	bool		may_wait = is_postponed || strcmp(state, "retry") == 0 || is_exhausted;
+	uint32		expiries = (uint32) qlog_field_count(fields, "expired_leases", QC_EXPIRIES_MAX);
+	uint8		cause = reader_failure(fields);
 
 	if (!may_wait && !is_paused && strcmp(state, "ready") != 0 && strcmp(state, "leased") != 0)
 		qlog_restoring_refuse(psprintf("A ready message cannot have the state \"%s\" in a group.", state));
@@ -121,10 +124,12 @@ reader_flight(JsonbContainer *fields, const char *state, QcInheritCursorItem *fl
 		qlog_restoring_refuse("Only a retry or a postponed message has the field \"due_at\".");
 	flight->due = is_paused ? QC_STORED_NEVER : Min(due_at, FLIGHT_DUE_MAX);
 	flight->attempt = (uint32) qlog_field_count(fields, "attempts", ATTEMPTS_MAX);
-	flight->cause = reader_failure(fields) | (is_postponed ? QC_CAUSE_POSTPONED : 0);
+	if (expiries > 0 && cause != QC_DEAD_EXPIRED)
+		qlog_restoring_refuse("Only a message whose lease has expired has the field \"expired_leases\".");
+	flight->cause = (expiries > 0 ? qc_cause_of_expiries(expiries) : cause) | (is_postponed ? QC_CAUSE_POSTPONED : 0);
 	if (holds_key && flight->cause != QC_DEAD_REFUSED)
 		qlog_restoring_refuse("Only a refused retry has the field \"holds_key\".");
-	flight->cause |= holds_key ? QC_CAUSE_HOLDS_KEY : 0;
+	flight->cause |= (holds_key ? QC_CAUSE_HOLDS_KEY : 0) | (is_exhausted ? QC_CAUSE_EXHAUSTED : 0);
 	flight->spared = (uint8) qlog_field_count(fields, "spared_failures", QC_SPARED_CHARGED);
 	flight->alone = max_batch == 0 ? 0 : (uint8) (pg_leftmost_one_pos32(max_batch) + 1);
 }
@@ -164,7 +169,6 @@ reader_delivery(uint8 group, const JsonbValue *value, QlogSpooled *message)
 	memset(delivery, 0, sizeof(*delivery));
 	delivery->group = group;
 	delivery->is_done = strcmp(state, "done") == 0;
-	delivery->is_exhausted = strcmp(state, "exhausted") == 0;
 	if (message->state == QLOG_SPOOLED_DEAD)
 		reader_letter(fields, state, message);
 	else if (!delivery->is_done)

@@ -304,12 +304,15 @@ static void
 row_put_flight(StringInfo json, const QcFlight *flight, int64 hidden_until)
 {
 	bool		is_leased = flight->state == QC_FLIGHT_LEASED && hidden_until == 0;
+	const char *failure = qlog_dump_failure_word(qc_cause_without_count(flight->cause));
 
 	row_put_string(json, "state", hidden_until != 0 ? "retry" : row_state_of_flight(flight));
 	row_put_count(json, "attempts", is_leased && flight->attempt > 0 ? flight->attempt - 1 : flight->attempt);
 	row_put_time(json, "due_at", hidden_until != 0 ? hidden_until : is_leased || qc_flight_is_paused(flight) ? 0 : flight->due);
-	if (qlog_dump_failure_word(flight->cause) != NULL)
-		row_put_string(json, "failure", qlog_dump_failure_word(flight->cause));
+	if (failure != NULL)
+		row_put_string(json, "failure", failure);
+	if (qc_cause_expiries(flight->cause) > 1)
+		row_put_count(json, "expired_leases", qc_cause_expiries(flight->cause));
 	row_put_count(json, "holds_key", qc_flight_holds_as_refused(flight));
 	row_put_count(json, "spared_failures", flight->spared);
 	row_put_count(json, "max_batch", flight->alone == 0 ? 0 : qc_flight_batch_max(flight));

@@ -32,7 +32,6 @@ typedef struct QlogSpooledDelivery
 {
 	uint8		group;			/* its index in the queue's list of names */
 	bool		is_done;
-	bool		is_exhausted;	/* it was about to become a dead letter */
 	QcInheritCursorItem flight; /* unless it is done, and without the position */
 } QlogSpooledDelivery;
 

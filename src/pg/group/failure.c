@@ -44,11 +44,12 @@ QlogFailure
 qlog_failure_of(const QcFlight *flight)
 {
 	bool		failed = flight->state == QC_FLIGHT_LEASED ? qc_flight_failed_before(flight) : flight->attempt > 0 || flight->spared > 0;
-	QlogFailure failure = {.reason = qc_flight_reason(qlog_state, flight)};
+	uint8		cause = qc_cause_without_count(flight->cause);
+	QlogFailure failure = {.expiries = qc_cause_expiries(flight->cause), .reason = qc_flight_reason(qlog_state, flight)};
 
 	/* A reschedule may take the only attempt back from a message whose reason is known. */
-	if ((failed || failure.reason != 0) && flight->cause < lengthof(phrases))
-		failure.cause = flight->cause;
+	if ((failed || failure.reason != 0) && cause < lengthof(phrases))
+		failure.cause = cause;
 	return failure;
 }
 

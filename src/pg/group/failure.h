@@ -15,6 +15,7 @@
 typedef struct QlogFailure
 {
 	uint8		cause;			/* QC_DEAD_*, or 0 if there is none to show */
+	uint8		expiries;		/* of a flight's leases, in a row */
 	uint64		reason;			/* the key of a nack's reason, or 0 */
 } QlogFailure;
 

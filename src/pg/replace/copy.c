@@ -345,7 +345,7 @@ copy_note_flights(uint64 partition, const QcGroup *group, QcInheritCursor *effec
 	{
 		.position = flight->position, .due = flight->state == QC_FLIGHT_WAITING ? qc_due_to_stored(flight->due) : 0,
 		.attempt = flight->attempt, .cause = flight->cause | (flight->postponed ? QC_CAUSE_POSTPONED : 0) |
-		(qc_flight_holds_as_refused(flight) ? QC_CAUSE_HOLDS_KEY : 0),
+		(qc_flight_holds_as_refused(flight) ? QC_CAUSE_HOLDS_KEY : 0) | (flight->state == QC_FLIGHT_EXHAUSTED ? QC_CAUSE_EXHAUSTED : 0),
 		.spared = flight->spared, .alone = flight->alone
 	};
 	effect->fetch = n == QLOG_COPY_SLICE ? items[n - 1].position + 1 : Min(effect->fetch, old->next);

@@ -13,18 +13,19 @@
 #define NAMED		202
 
 const DocRow doc_rows[DOC_ROWS] = {
-	{"row mark", QC_ROW_MARK, 0, false},
-	{"row log", QC_ROW_LOG, 1, false},
-	{"row queue", QC_ROW_QUEUE, 0, false},
-	{"row group", QC_ROW_GROUP, 1, false},
-	{"row partition", QC_ROW_PARTITION, 3, false},
-	{"row lease", QC_ROW_LEASE, 0, false},
-	{"row cursor", QC_ROW_CURSOR, 0, false},
-	{"row open entry", QC_ROW_UNSETTLED, 0, false},
-	{"row dead letter", QC_ROW_SIDE_ITEM, 0, false},
-	{"row delayed message", QC_ROW_SIDE_ITEM, 1, false},
-	{"row group with definition", QC_ROW_GROUP, 1, true},
-	{"row open entry with definition", QC_ROW_UNSETTLED, 1, true}
+	{"row mark", QC_ROW_MARK, 0, DOC_PLAIN},
+	{"row log", QC_ROW_LOG, 1, DOC_PLAIN},
+	{"row queue", QC_ROW_QUEUE, 0, DOC_PLAIN},
+	{"row group", QC_ROW_GROUP, 1, DOC_PLAIN},
+	{"row partition", QC_ROW_PARTITION, 3, DOC_PLAIN},
+	{"row lease", QC_ROW_LEASE, 0, DOC_PLAIN},
+	{"row cursor", QC_ROW_CURSOR, 0, DOC_PLAIN},
+	{"row open entry", QC_ROW_UNSETTLED, 0, DOC_PLAIN},
+	{"row dead letter", QC_ROW_SIDE_ITEM, 0, DOC_PLAIN},
+	{"row delayed message", QC_ROW_SIDE_ITEM, 1, DOC_PLAIN},
+	{"row group with definition", QC_ROW_GROUP, 1, DOC_DEFINED},
+	{"row open entry with definition", QC_ROW_UNSETTLED, 1, DOC_DEFINED},
+	{"row cursor with exhausted flight", QC_ROW_CURSOR, 0, DOC_EXHAUSTED}
 };
 
 /* A queue of everything: a group, a lease, a dead letter, a delayed message, an entry that is not settled. */
@@ -66,6 +67,22 @@ play_definitions(Machine *m)
 	(void) machine_log(m, UINT64_C(0x100000003), false, NULL);
 }
 
+/* The leases of two messages expire so often that they use up their attempts. */
+static void
+play_expiries(Machine *m)
+{
+	qc_queue_by_id(m->st, 1)->options.value[QC_OPT_RETRY_LIMIT] = 1;
+	for (uint64_t lease = 7; lease <= 8; lease++)
+	{
+		QcRelease	release = {.lease = lease, .reason = QC_RELEASE_EXPIRED, .messages = 2};
+
+		if (qc_lease_by_id(m->st, lease) == NULL)
+			(void) machine_pop(m, 1, 101, lease, 2, true);
+		machine_op_effect(m, QC_EFFECT_RELEASE, &release, NULL, 0, 0);
+		(void) machine_log(m, 0, true, NULL);
+	}
+}
+
 size_t
 doc_row(const DocRow *row, uint8_t out[SAMPLE_MAX])
 {
@@ -75,8 +92,10 @@ doc_row(const DocRow *row, uint8_t out[SAMPLE_MAX])
 
 	machine_begin(&m);
 	play(&m);
-	if (row->defined)
+	if (row->moment == DOC_DEFINED)
 		play_definitions(&m);
+	if (row->moment == DOC_EXHAUSTED)
+		play_expiries(&m);
 	rows_take(&m.rows, m.st);
 	for (size_t i = 0; i < m.rows.count && len == 0; i++)
 	{

@@ -9,7 +9,15 @@
 
 #include "sample.h"
 
-#define DOC_ROWS 12
+#define DOC_ROWS 13
+
+/* When an example is taken. */
+typedef enum DocMoment
+{
+	DOC_PLAIN,
+	DOC_DEFINED,				/* after the group has got definitions */
+	DOC_EXHAUSTED				/* after two messages have used up their attempts */
+} DocMoment;
 
 /* Name of the example's block, and its kind. */
 typedef struct DocRow
@@ -17,7 +25,7 @@ typedef struct DocRow
 	const char *name;
 	uint8_t		kind;
 	uint32_t	number;			/* which of its kind, in the order of the keys */
-	bool		defined;		/* it is taken after the group has got definitions */
+	DocMoment	moment;
 } DocRow;
 
 extern const DocRow doc_rows[DOC_ROWS];
