@@ -267,6 +267,28 @@ sub poll_sql
 	return 1;
 }
 
+# advance_clock(INTERVAL): moves qlog's clocks forward, until the next start. PostgreSQL's now() stays true. Needs a debug build.
+sub advance_clock
+{
+	my ($self, $interval) = @_;
+
+	$self->sql(qq{create function pg_temp.advance(int8) returns void strict language c as 'qlog', 'qlog_debug_advance_clock';
+		select pg_temp.advance((extract(epoch from interval '$interval') * 1e6)::int8)});
+	return $self;
+}
+
+# run_duty(NAME): returns when that duty of qlog_stat_workers has done all that is due by qlog's clock. Needs a debug build.
+sub run_duty
+{
+	my ($self, $name) = @_;
+	my $has_run = $self->sql(qq{set statement_timeout = '$PostgreSQL::Test::Utils::timeout_default s';
+		create function pg_temp.run(text) returns bool strict language c as 'qlog', 'qlog_debug_run_duty';
+		select pg_temp.run('$name')});
+
+	croak "there is no duty $name" if $has_run ne 't';
+	return $self;
+}
+
 # The holds of the state lock since the previous call or the start of the server: a hash for each calling function, the one with
 # most steps first. Needs a debug build.
 sub lock_holds

@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "port/atomics.h"
 #include "utils/timestamp.h"
 
 /* Microseconds from the Unix epoch, which the core uses, to PostgreSQL's epoch. */
@@ -33,5 +34,10 @@ qlog_unix_us(TimestampTz instant)
 /* Clocks for the core: wall (microseconds since the Unix epoch) and monotonic. */
 extern int64 qlog_now(void);
 extern int64 qlog_monotonic(void);
+
+#ifdef QLOG_DEBUG
+/* The microseconds by which a test has advanced both clocks (pg/shared/debug_time.h). */
+extern pg_atomic_uint64 *qlog_clock_lead;
+#endif
 
 #endif							/* QLOG_BASE_TIMES_H */

@@ -14,6 +14,7 @@
 
 #include "pg/base/compat.h"
 #include "pg/log/rmgr.h"
+#include "pg/shared/debug_time.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/lock_meter.h"
 #include "pg/shared/section_meter.h"
@@ -117,4 +118,38 @@ qlog_debug_block_wal(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
+#ifdef QLOG_DEBUG
+
+PG_FUNCTION_INFO_V1(qlog_debug_advance_clock);
+
+/* Advance qlog's clocks by the argument, in microseconds. */
+Datum
+qlog_debug_advance_clock(PG_FUNCTION_ARGS)
+{
+	qlog_gate_check();
+	qlog_debug_time_advance(PG_GETARG_INT64(0));
+	PG_RETURN_VOID();
+}
+
+PG_FUNCTION_INFO_V1(qlog_debug_run_duty);
+
+/* Let the duty of this name do all that is due. Returns false if there is none that runs in steps. */
+Datum
+qlog_debug_run_duty(PG_FUNCTION_ARGS)
+{
+	const char *name = text_to_cstring(PG_GETARG_TEXT_PP(0));
+
+	qlog_gate_check();
+	for (int duty = 0; duty < QLOG_WORKER_COUNT; duty++)
+	{
+		/* The guards have a loop of their own. */
+		if (strcmp(name, qlog_duty_names[duty]) != 0 || strstr(name, "guard") != nullptr)
+			continue;
+		qlog_debug_duty_await(duty);
+		PG_RETURN_BOOL(true);
+	}
+	PG_RETURN_BOOL(false);
+}
+
+#endif							/* QLOG_DEBUG */
 #endif							/* QLOG_METER */

@@ -28,6 +28,7 @@
 #include "pg/base/times.h"
 #include "pg/log/heartbeat.h"
 #include "pg/files/disk.h"
+#include "pg/shared/debug_time.h"
 #include "pg/shared/prefault.h"
 #include "pg/worker/worker.h"
 
@@ -149,6 +150,9 @@ duty_run_step(int duty)
 {
 	int			outer = running;
 	int64		again;
+#ifdef QLOG_DEBUG
+	uint64		request = qlog_debug_duty_request(duty);
+#endif
 
 	Assert(duty < running);
 	qlog_heartbeat_serve();
@@ -156,6 +160,10 @@ duty_run_step(int duty)
 	qlog_prefault_all();
 	again = steps[duty] (&qlog_shared->workers[duty]);
 	running = outer;
+#ifdef QLOG_DEBUG
+	if (again != 0)
+		qlog_debug_duty_answer(duty, request);
+#endif
 	return again;
 }
 
