@@ -42,7 +42,7 @@ sub upgrade_pair
 	$node->set_standby_mode;
 	$node->start;
 	$node->wait_until(sub { my @segments = glob $node->qlog_dir . '/replication/stash.*' }, 'redo');
-	is(version_of($node), 9, 'older libraries refuse a directory into which redo has written');
+	is(version_of($node), 10, 'older libraries refuse a directory into which redo has written');
 	$node->stop('immediate');
 }
 
@@ -50,13 +50,13 @@ sub upgrade_pair
 {
 	my $node = $second->node('flat-clean');
 	my $identity = $node->qlog_dir . '/IDENTITY';
-	my $newer = slurp_file($identity) =~ s/= 1$/= 10/mr . "novelty = 1\n";
+	my $newer = slurp_file($identity) =~ s/= 1$/= 11/mr . "novelty = 1\n";
 
 	unlink $identity or die "unlink: $!";
 	append_to_file($identity, $newer);
 	$node->start;
 	my (undef, undef, $error) = $node->psql('postgres', "select queue_push('plain', '1')");
-	like($error, qr/format version is 10, this program knows 9/i, 'a newer directory is refused');
+	like($error, qr/format version is 11, this program knows 10/i, 'a newer directory is refused');
 	like(slurp_file($node->logfile), qr/HINT:  Install the version of qlog that wrote these files/, 'with the remedy');
 	is(slurp_file($identity), $newer, 'and keeps its version');
 	$node->stop;
