@@ -14,6 +14,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdckdint.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -532,13 +533,14 @@ lmdb_check_file(LmdbCheck *check)
 {
 	uint8_t		meta[META_SIZE];
 	uint64_t	number = 0;
+	int64_t		last_position;
 	QcStatus	status = lmdb_pick_meta(check, meta, &number);
 
 	if (status != QC_OK)
 		return status;
 	/* Free pages at the end may never have been written, so the file can end before last_page. */
 	check->last_page = lmdb_native_u64(meta + META_LAST_PAGE);
-	if (check->last_page < 1 || check->last_page > INT64_MAX / check->page_size ||
+	if (check->last_page < 1 || ckd_mul(&last_position, check->last_page, check->page_size) ||
 		check->last_page / 8 > check->file_size)
 		return check_failed(check, number, "an impossible number of pages");
 	check->used = calloc(1, (size_t) (check->last_page / 8 + 1));

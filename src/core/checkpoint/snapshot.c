@@ -7,6 +7,7 @@
 #include <assert.h>
 #include <errno.h>
 #include <inttypes.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -42,9 +43,8 @@ qc_name_parse_snapshot(const char *name, uint64_t *seq)
 	{
 		uint64_t	digit = (uint64_t) (*at - '0');
 
-		if (value > (UINT64_MAX - digit) / 10)
+		if (ckd_mul(&value, value, 10) || ckd_add(&value, value, digit))
 			return false;
-		value = value * 10 + digit;
 	}
 	*seq = value;
 	qc_path_snapshot(expected, value);

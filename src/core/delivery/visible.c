@@ -5,6 +5,7 @@
 #include "core/delivery/visible.h"
 
 #include <assert.h>
+#include <stdckdint.h>
 #include <stddef.h>
 
 #include "core/delivery/cursor.h"
@@ -100,9 +101,10 @@ visible_absorb_previous(QcState *st, QcPartition *partition, QcPending *pending)
 	QcRef		ref = pending == NULL ? 0 : pending->of_partition.prev;
 	QcPending  *previous = QC_AT(st, QcPending, ref);
 	QcPending	hole = {0};
+	uint32_t	count;
 
 	if (previous == NULL || previous->settled == 0 || pending->settled == 0 ||
-		previous->count > UINT32_MAX - pending->count)
+		ckd_add(&count, previous->count, pending->count))
 		return;
 	qc_assert(previous->first + previous->count == pending->first);
 	if ((previous->settled == ABORTED) != (pending->settled == ABORTED))
@@ -110,7 +112,7 @@ visible_absorb_previous(QcState *st, QcPartition *partition, QcPending *pending)
 	if (previous->settled != pending->settled)
 		pending->settled = MIXED;
 	pending->first = previous->first;
-	pending->count += previous->count;
+	pending->count = count;
 	pending->bytes += previous->bytes - hole.bytes;
 	qc_list_remove(st, &partition->pending, ref, OF_PARTITION);
 	qc_mem_free(&st->mem, QC_CLASS_PENDING, ref);

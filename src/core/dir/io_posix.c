@@ -14,6 +14,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -158,10 +159,12 @@ posix_close_file(void *context, QcHandle handle)
 static int
 posix_read(void *context, QcHandle handle, void *buf, size_t len, uint64_t position, size_t *done)
 {
+	int64_t		end;
+
 	qc_assert(handle >= 0);
 	(void) context;
 	*done = 0;
-	if (position > INT64_MAX || len > INT64_MAX - position)
+	if (ckd_add(&end, position, len))
 		return EINVAL;
 	while (*done < len)
 	{
@@ -229,7 +232,8 @@ posix_write(void *context, QcHandle handle, const QcIoSlice *slices, int nslices
 	(void) context;
 	for (int next = 0; next < nslices;)
 	{
-		uint64_t	total = 0;
+		int64_t		total = 0;
+		int64_t		end;
 		int			niov = 0;
 		int			error;
 
@@ -237,16 +241,15 @@ posix_write(void *context, QcHandle handle, const QcIoSlice *slices, int nslices
 		{
 			iov[niov].iov_base = (void *) (uintptr_t) slices[next].bytes;
 			iov[niov].iov_len = slices[next].len;
-			if (slices[next].len > INT64_MAX - total)
+			if (ckd_add(&total, total, slices[next].len))
 				return EINVAL;
-			total += slices[next].len;
 		}
-		if (position > INT64_MAX || total > INT64_MAX - position)
+		if (ckd_add(&end, position, total))
 			return EINVAL;
 		error = posix_write_vector(handle, iov, niov, position);
 		if (error != 0)
 			return error;
-		position += total;
+		position = (uint64_t) end;
 	}
 	return 0;
 }

@@ -5,6 +5,7 @@
 #include "core/dir/text_file.h"
 
 #include <inttypes.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -55,9 +56,8 @@ qc_text_number(const char *text, uint64_t *value)
 	{
 		unsigned	digit = (unsigned) (*text - '0');
 
-		if (digit > 9 || sum > (UINT64_MAX - digit) / 10)
+		if (digit > 9 || ckd_mul(&sum, sum, 10) || ckd_add(&sum, sum, digit))
 			return false;
-		sum = sum * 10 + digit;
 	}
 	*value = sum;
 	return true;

@@ -13,6 +13,7 @@
 
 #include <assert.h>
 #include <inttypes.h>
+#include <stdckdint.h>
 #include <stdio.h>
 
 static const char file_magic[8] = "QNQLOG1";
@@ -95,9 +96,8 @@ logfile_parse_digits(const char **at, uint64_t *value)
 	{
 		unsigned	digit = (unsigned) (*p - '0');
 
-		if (sum > (UINT64_MAX - digit) / 10)
+		if (ckd_mul(&sum, sum, 10) || ckd_add(&sum, sum, digit))
 			return 0;
-		sum = sum * 10 + digit;
 	}
 	*value = sum;
 	sum = (uint64_t) (p - *at);

@@ -13,6 +13,7 @@
 #include "core/base/compress.h"
 
 #include <assert.h>
+#include <stdckdint.h>
 #include <xxhash.h>
 
 /* Byte offsets of the header fields. */
@@ -59,10 +60,12 @@ record_is_message_kind(QcKind kind)
 static QcStatus
 record_decode_messages(QcReader *r, QcRecord *record, QcError *err)
 {
+	uint64_t	end;
+
 	qc_assert(record_is_message_kind(record->kind));
 	if (record->count == 0)
 		return qc_error_set(err, QC_DAMAGED, "message record holds no message");
-	if (record->first > UINT64_MAX - record->count)
+	if (ckd_add(&end, record->first, record->count))
 		return qc_error_set(err, QC_DAMAGED, "message record exceeds the range of positions");
 	if (record->count > qc_reader_left(r) / QC_HASH_SIZE)
 		return qc_error_set(err, QC_DAMAGED, "hashes of %u messages exceed the record",

@@ -8,6 +8,7 @@
 #include "core/read/hashes.h"
 
 #include <assert.h>
+#include <stdckdint.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -209,6 +210,7 @@ static bool
 hashes_record_is_valid(const QcHashesRecord *record)
 {
 	uint32_t	ids = 0;
+	uint64_t	end;
 
 	for (uint32_t i = 0; i < record->count; i++)
 	{
@@ -217,7 +219,7 @@ hashes_record_is_valid(const QcHashesRecord *record)
 
 		ids += qc_hashes_id(record, i, &hash, &id);
 	}
-	return ids > 0 && ids == record->ids && record->first <= UINT64_MAX - record->count;
+	return ids > 0 && ids == record->ids && !ckd_add(&end, record->first, record->count);
 }
 
 QcStatus

@@ -13,6 +13,7 @@
 #include "core/recover/recover_int.h"
 
 #include <assert.h>
+#include <stdckdint.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -459,13 +460,14 @@ bundle_last_seq(uint64_t seq, const QcEntry *entry)
 	while (qc_effect_get(&r, &effect, NULL) == QC_OK)
 	{
 		const QcVoid *range = &effect.u.void_range;
+		uint64_t	end;
 
 		if (effect.kind != QC_EFFECT_VOID)
 			continue;
 		if (entry->neffects > 2 || range->first != seq || range->count == 0 ||
-			range->count > UINT64_MAX - seq)
+			ckd_add(&end, seq, range->count))
 			return 0;
-		last = seq + range->count - 1;
+		last = end - 1;
 	}
 	return last;
 }

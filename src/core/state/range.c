@@ -5,6 +5,7 @@
 #include "core/state/range.h"
 
 #include <assert.h>
+#include <stdckdint.h>
 #include <stddef.h>
 
 #include "core/state/block.h"
@@ -253,7 +254,9 @@ static bool
 range_can_merge(const QcState *st, const QcPartition *partition, const QcAbortedRange *first,
 				const QcAbortedRange *second)
 {
-	return range_end(first) == second->first && first->count <= UINT32_MAX - second->count &&
+	uint32_t	count;
+
+	return range_end(first) == second->first && !ckd_add(&count, first->count, second->count) &&
 		(first->gone == second->gone ||
 		 (range_counts_as_gone(st, partition, first) && range_counts_as_gone(st, partition, second)));
 }

@@ -12,6 +12,8 @@
  */
 #include "pg/answer/nack.h"
 
+#include <stdckdint.h>
+
 #include "miscadmin.h"
 
 #include "pg/base/times.h"
@@ -166,9 +168,11 @@ nack_sequence_withheld(const Answer *answer, QcPlan *plan)
 	const QlogLease *slice = answer->withheld;
 	const QcLease *lease = qc_lease_by_id(qlog_state, answer->lease);
 	int64		now = qlog_monotonic();
+	int64		until;
 
 	/* A lease does not expire within the transaction of its pop. */
-	int64		until = lease->owner != 0 || lease->lease_us > INT64_MAX - now ? INT64_MAX : now + lease->lease_us;
+	if (lease->owner != 0 || ckd_add(&until, now, lease->lease_us))
+		until = INT64_MAX;
 
 	qlog_append_sequence(plan);
 	for (const QlogLocation *loc = slice->locs; loc < slice->locs + slice->nlocs; loc++)

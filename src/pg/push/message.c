@@ -4,9 +4,10 @@
  */
 #include "pg/push/message.h"
 
+#include <stdckdint.h>
+
 #include "access/xact.h"
 #include "commands/async.h"
-#include "common/int.h"
 #include "miscadmin.h"
 #include "parser/scansup.h"
 #include "utils/builtins.h"
@@ -143,7 +144,7 @@ qlog_delay_target(const QlogQueue *queue, QlogName queue_name, const NullableDat
 	{
 		int64		ttl = qlog_interval_us_from(target->due, DatumGetIntervalP(times[QLOG_TIME_TTL].value), "ttl", 1, INTERVAL_MAX);
 
-		if (pg_add_s64_overflow(target->due, ttl, &target->expires_at))
+		if (ckd_add(&target->expires_at, target->due, ttl))
 			target->expires_at = PG_INT64_MAX;
 	}
 	if (target->due > now)
