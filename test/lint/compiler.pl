@@ -53,6 +53,7 @@ mkdir "$dir/bin" or die $!;
 symlink '/bin/true', "$dir/bin/gcc-16" or die $!;
 local $ENV{PATH} = "$dir/bin:$ENV{PATH}";
 like((make('-n CC=gcc build/gcc/src/core/base/bytes.o'))[0], qr/^gcc-16 .* -c /m, 'gcc-16 takes the place of gcc');
+like((make('-n CC=$(uname -m)-linux-gnu-gcc build/gcc/src/core/base/bytes.o'))[0], qr/^gcc-16 .* -c /m, '... also under its long name');
 like((make('-n CC=other build/gcc/src/core/base/bytes.o'))[0], qr/^other .* -c /m, '... but not that of another compiler');
 
 done_testing();
