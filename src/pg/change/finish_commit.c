@@ -397,9 +397,10 @@ finish_stage_offers(Finisher *f)
 		if (f->offered > OFFER_MAX)
 			ereport(ERROR,
 					(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-					 errmsg("too many messages wait before one that is changed for only some consumer groups"),
-					 errdetail("The group would have to track more than %d messages one by one.", OFFER_MAX),
-					 errhint("Try again when the group has caught up. queue_delete() and queue_reschedule() change a message for all groups.")));
+					 errmsg("too many waiting messages come before those that the transaction changes"),
+					 errdetail("To make a dead letter of a waiting message, to pause it, or to change it for only some consumer groups, its group must track all earlier ones. "
+							   "A transaction can pass at most %d.", OFFER_MAX),
+					 errhint("Try again when the group has caught up. queue_delete() and queue_reschedule() with a finite time have no such limit.")));
 		do
 		{
 			offer.count = (uint32) Min(end - offer.first, EFFECT_WEIGHT / 2);

@@ -188,7 +188,7 @@ account_next_line(QlogAccount *account)
 	bool		met;
 
 	/* Only pushes and the creations of partitions count. */
-	if (!qlog_staged_spills(&staged))
+	if (!qlog_staged_adds(&staged))
 		return line;
 	queue = *account_queue(account, staged.queue);
 	if (queue.dropped)

@@ -25,7 +25,7 @@
 static inline bool
 qlog_staged_defines(const QlogStaged *staged)
 {
-	return staged->op.kind == QC_OP_EFFECT && staged->queue != 0 && !qlog_staged_spills(staged);
+	return staged->op.kind == QC_OP_EFFECT && staged->queue != 0 && !qlog_staged_adds(staged);
 }
 
 /* Do the changes of the closed stage need parts of their own? in_parts says that other work does. */

@@ -8,7 +8,7 @@
  * parts.
  *
  * The first part has the operations that must stay together: answers, dead letters, and changes to
- * queues and groups. If there are many removals (answers, and letters that leave a side queue), they
+ * queues and groups. If there are many removals (answers, and letters that enter or leave a side queue) or large letters, they
  * follow it in parts of their own. If the transaction also seeks or drops, these parts lead instead:
  * they are logged and settled before the first part, which ends their leases. The remaining parts have the new
  * partitions of the transaction's own queues and the messages, in the order of the calls. Many

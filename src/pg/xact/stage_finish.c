@@ -333,15 +333,21 @@ qlog_stage_purge_letter(uint64 side, uint64 position)
 bool
 qlog_stage_overrides_reject(const QlogDone *done, uint32 before)
 {
-	const QlogStaged *staged = qlog_stage_op(done->letter - 1);
-	const QlogFinish *request;
+	uint32		number = done->letter - 1;
+	QcOp		letter;
+	const QlogFinish *request = NULL;
 	QcMessage	message;
 	QcReader	r;
 
-	qc_reader_init(&r, staged->op.frames, staged->op.frames_len);
-	if (qc_frame_get(&r, &message, NULL) != QC_OK)
+	/* Without a later request, a spilled letter need not be read back. */
+	if (before <= done->nfinishes)
 		return false;
-	request = qlog_stage_find_finish_before(staged->queue, message.id, done->partition, done->first, staged->op.dead.group, before);
+	letter = qlog_stage_read(number);
+	qc_reader_init(&r, letter.frames, letter.frames_len);
+	if (qc_frame_get(&r, &message, NULL) == QC_OK)
+		request = qlog_stage_find_finish_before(qlog_stage_op(number)->queue, message.id, done->partition, done->first, letter.dead.group, before);
+	if (number < qlog_stage.nspilled)
+		pfree(unconstify(uint8 *, letter.frames));
 	return request != NULL && request - qlog_stage.finishes >= done->nfinishes;
 }
 
