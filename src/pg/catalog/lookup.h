@@ -71,6 +71,9 @@ extern bool qlog_queue_by_id(uint64 id, QlogQueue *queue);
  */
 extern void qlog_queue_for_push(QlogName name, QlogQueue *queue);
 
+/* Create a missing queue in that way, with `group` as its only consumer group. */
+extern void qlog_queue_create_for_group(QlogName name, QlogName group, QlogQueue *queue);
+
 /* Is the queue missing, and would a push by the current role create it? */
 extern bool qlog_queue_would_be_created(QlogName name);
 

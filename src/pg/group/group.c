@@ -209,8 +209,11 @@ qlog_group_ensure(const QlogQueue *queue, QlogName queue_name, QlogName name)
 	if (qlog_group_find(queue, name, &id) != QLOG_GROUP_MISSING)
 		return;
 
-	/* A missing group with a staged change is one that this transaction has dropped. */
-	if (qlog_stage_find_group(queue->id, name) != NULL || !qlog_group_may_make(queue))
+	/*
+	 * A missing group with a staged change is one that this transaction has dropped. Only in a new
+	 * queue can its successor be staged too.
+	 */
+	if ((qlog_stage_find_group(queue->id, name) != NULL && !queue->own) || !qlog_group_may_make(queue))
 		qlog_group_missing(queue_name, name);
 	group_make(queue, queue_name, name);
 }

@@ -146,13 +146,13 @@ commands_lock_handler(const Datum *key, const QlogQueue *queue)
 
 /*
  * Look up the queue from which a handler is to pop, and store it in *queue. A missing queue is
- * created as a push would do, and a missing consumer group as a pop would do.
+ * created as a push would do, but with only this group, and a missing consumer group as a pop would do.
  */
 static void
 commands_find_source(QlogName name, QlogName group, QlogQueue *queue)
 {
 	if (!qlog_queue_find(name, queue))
-		qlog_queue_for_push(name, queue);
+		qlog_queue_create_for_group(name, group, queue);
 
 	/* Lock the name, waiting if need be. Then read the queue again, and check the privilege. */
 	(void) qlog_task_flag_keep(name, true);

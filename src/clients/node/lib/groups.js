@@ -2,6 +2,7 @@
 'use strict';
 
 const { types } = require('node:util');
+const { createForGroup } = require('./db/creation');
 const { toJson } = require('./db/json');
 const { DIFFERS } = require('./db/queue_options');
 const { selectRows } = require('./orm/caller');
@@ -31,13 +32,7 @@ const IS_UNSEEN = `NOT EXISTS (
 
 // Each of the next statements has the given row if the group is there afterwards.
 
-// The subscription returns false for the default group, which then stays.
-const CREATE = `
-  SELECT *, CASE WHEN qlog.queue_subscribe(name, group_name, start_at)
-                 THEN qlog.queue_unsubscribe(name, '') END
-  FROM (${GIVEN}) AS given
-  WHERE CASE WHEN NOT EXISTS (SELECT FROM qlog.qlog_queues WHERE queue = name)
-             THEN qlog.queue_create(name, of_queue, true) END`;
+const CREATE = createForGroup(GIVEN);
 
 // A manager always asks the server, because its transaction may have dropped the group.
 const SUBSCRIBE = `

@@ -322,7 +322,7 @@ const tests = {
     const { seen, logged } = await serve(queue, 'search', { create });
     assert.deepEqual(seen, [1, 2]);
     assert.match(logged.join(), /^added the consumer group "search"/);
-    assert.deepEqual(await groups(queue), ['', 'billing', 'search']);
+    assert.deepEqual(await groups(queue), ['billing', 'search']);
   },
 
   async 'create needs no privilege manage for a group that is there'() {

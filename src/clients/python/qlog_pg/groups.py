@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Any
 
+from .db.creation import create_for_group
 from .db.queue_options import DIFFERS
 from .orm.caller import Values, fetch_async, fetch_truth
 from .rules.errors import sqlstate
@@ -34,15 +35,8 @@ _IS_UNSEEN = f"""NOT EXISTS (
 
 # Each of the next three statements has a row if the group is there afterwards.
 
-# The subscription returns false for the default group, which then stays.
-_CREATE = f"""
-    WITH created AS (
-        SELECT qlog.queue_create(
-            {_QUEUE}, jsonb_strip_nulls(CAST(CAST(%(of_queue)s AS text) AS jsonb)), true) AS is_new
-        WHERE NOT EXISTS (SELECT FROM qlog.qlog_queues WHERE queue = {_QUEUE}))
-    SELECT CASE WHEN qlog.queue_subscribe({_QUEUE}, {_GROUP}, coalesce({_START}, 'oldest'))
-                THEN qlog.queue_unsubscribe({_QUEUE}, '') END
-    FROM created WHERE is_new"""
+_OF_QUEUE = "jsonb_strip_nulls(CAST(CAST(%(of_queue)s AS text) AS jsonb))"
+_CREATE = create_for_group("qlog.", _QUEUE, _OF_QUEUE, _GROUP, f"coalesce({_START}, 'oldest')")
 
 # A manager always asks the server, because its transaction may have dropped the group.
 _SUBSCRIBE = f"""

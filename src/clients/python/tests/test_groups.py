@@ -337,7 +337,7 @@ class Runners(libraries.Library):
         self.push(1, 2)
         for group in "billing", "search", "search":
             self.drain(self.service(group, create=True))
-        assert (self.seen, groups(self.queue)) == ([1, 2, 1, 2], ["", "billing", "search"])
+        assert (self.seen, groups(self.queue)) == ([1, 2, 1, 2], ["billing", "search"])
         assert self.logged().count('added the consumer group "search"') == 1
 
     @libraries.direct_only
