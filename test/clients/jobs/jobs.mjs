@@ -146,7 +146,9 @@ const cases = {
     await admin.query(`DROP EXTENSION qlog_jobs; ${CREATE} VERSION '1.3'`);
     const outdated = /outdated.*ALTER EXTENSION qlog_jobs UPDATE/;
     await assert.rejects(jobSteps(db, 'q', randomUUID()), outdated);
+    await db.query('BEGIN');
     await assert.rejects(flowOpen(db, 'q', 1, { onFailure: 'stop' }), outdated);
+    await db.query('ROLLBACK');
     await admin.query('DROP EXTENSION qlog_jobs');
 
     const missing = /^the extension qlog is missing.*run: CREATE EXTENSION qlog_own_schema /;

@@ -170,7 +170,8 @@ class Jobs(unittest.TestCase):
         self.addCleanup(admin.execute, "DROP EXTENSION qlog_jobs")
         outdated = "if it is outdated, ALTER EXTENSION qlog_jobs UPDATE"
         self.assertRaisesRegex(RuntimeError, outdated, qlog.job_steps, db, "q", uuid.uuid4())
-        self.assertRaisesRegex(RuntimeError, outdated, qlog.flow_open, db, "q", 1, on_failure="stop")
+        with self.assertRaisesRegex(RuntimeError, outdated), db.transaction():
+            qlog.flow_open(db, "q", 1, on_failure="stop")
 
         missing = "^the extension qlog is missing.*run: CREATE EXTENSION qlog_own_schema "
         admin.execute("CREATE DATABASE bare TEMPLATE template0")

@@ -25,6 +25,10 @@ const OPEN_AND_SET = `
 const FIND_FLOW_SET = `
   SELECT proname FROM pg_catalog.pg_proc JOIN pg_catalog.pg_extension ON extnamespace = pronamespace
   WHERE extname = 'qlog_jobs' AND proname = 'flow_set'`;
+
+// A driver may look idle before it sends its BEGIN. So the server tells whether two statements share
+// their transaction.
+const TRANSACTION = 'pg_catalog.pg_current_xact_id()::text';
 const STATUS = `
   SELECT state, stopped_by, follow_up_id::text FROM qlog_jobs.job_flows
   WHERE flow_id = $1::text::uuid`;
@@ -80,15 +84,23 @@ const flowOpen = async (db, queue, payload, options = {}) => {
     toInterval('keep', keep),
   ];
 
+  const [{ transaction }] = await selectRows(db, `SELECT ${TRANSACTION} AS transaction`, []);
   const declared = declaredOptions(queue);
   if (declared !== null) await selectRows(db, DECLARE, [nameOf(queue), declared]);
 
   // Most flows need no call of flow_set().
   const hasExtras = deadline != null || headers != null;
   if (hasExtras) values.push(...extras(deadline, headers));
-  const sql = `SELECT ${hasExtras ? OPEN_AND_SET : OPEN}::text AS id`;
-  const [{ id }] = await selectRows(db, sql, values);
-  return id;
+  const sql = `SELECT ${hasExtras ? OPEN_AND_SET : OPEN}::text AS id
+    WHERE ${TRANSACTION} = $${values.length + 1}::text`;
+  const [opened] = await selectRows(db, sql, [...values, transaction]);
+  if (!opened) {
+    throw new Error(
+      'flowOpen() needs a transaction, or the flow would finish before it has members; ' +
+        'open it and push them on one client between BEGIN and COMMIT, or in a step',
+    );
+  }
+  return opened.id;
 };
 
 /** @type {typeof import('..').flowMembers} */

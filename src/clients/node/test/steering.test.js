@@ -14,6 +14,19 @@ const { running, emptied, workOff, gate, range, runTests } = require('./support/
 const { Reject, Runner, Snooze, defineQueue, ensureQueue, push, pushBatch, queueCounts } = qlog;
 const { deadLetters, jobCancel, jobReschedule, pauseQueue, redrive, resumeQueue } = qlog;
 
+// The tests run side by side, so a transaction needs a connection of its own.
+async function openFlowAndCommit(queue) {
+  const client = new Client();
+  await client.connect();
+  try {
+    await client.query('BEGIN');
+    await qlog.flowOpen(client, queue, 0);
+    await client.query('COMMIT');
+  } finally {
+    await client.end();
+  }
+}
+
 const ignore = () => {};
 const fail = () => Promise.reject(new Error('broken'));
 const reject = () => Promise.reject(new Reject('no'));
@@ -311,7 +324,10 @@ runTests({
     const { retry_limit, lease } = await column('options', queue);
     assert.deepEqual([retry_limit, lease], [9, '5 s']);
     await pushBatch(db, numbers, [2]);
-    await qlog.flowOpen(db, numbers, 3);
+    await assert.rejects(qlog.flowOpen(db, numbers, 3), /needs a transaction/);
+    await assert.rejects(qlog.flowOpen(db, numbers, 3, { deadline: '1 h' }), /needs a transaction/);
+    await openFlowAndCommit(numbers);
+    assert.equal((await sql('SELECT FROM qlog.job_flows WHERE queue = $1', queue)).length, 1);
     await pauseQueue(db, numbers, { side: 'both' });
     await resumeQueue(db, numbers);
     assert.equal(await qlog.jobSend(db, numbers, id, 'go'), 'sent');
@@ -356,7 +372,7 @@ runTests({
       (queue) => queue.pushBatch(db, [1, 2]),
       (queue) => producer.push(queue, 1),
       (queue) => Promise.all([name, queue, name, queue].map((each) => producer.push(each, 1))),
-      (queue) => qlog.flowOpen(db, queue, 0),
+      openFlowAndCommit,
       async (queue) => {
         const client = new Client();
         await client.connect();

@@ -32,6 +32,10 @@ _OPEN_AND_SET = f"""
         coalesce(CAST(CAST(%(deadline_at)s AS text) AS timestamptz),
                  clock_timestamp() + CAST(CAST(%(deadline_in)s AS text) AS interval)),
         CAST(CAST(%(headers)s AS text) AS json))"""
+
+# A driver may look idle before it sends its BEGIN. So the server tells whether two statements share
+# their transaction.
+_TRANSACTION = "CAST(pg_catalog.pg_current_xact_id() AS text)"
 _STATUS = f"""
     SELECT state, stopped_by, CAST(follow_up_id AS text) FROM qlog.job_flows
     WHERE flow_id = {_FLOW}"""
@@ -78,7 +82,7 @@ async def flow_open_async(
     headers: Mapping[str, Any] | None = None,
     dumps: Callable[[Any], str] = strict_dumps,
 ) -> UUID:
-    """Open a flow with this follow-up, and return its id. Push its members before the commit.
+    """Open a flow in a transaction, and return its id. Push its members before the commit.
 
     on_failure: what happens if a member becomes a dead letter or is deleted. With "hold" the flow
                 waits for help, with "continue" it finishes without that member, and with "stop"
@@ -107,13 +111,20 @@ async def flow_open_async(
         "keep": as_text("keep", keep),
     }
 
+    [(values["transaction"],)] = await fetch_async(db, f"SELECT {_TRANSACTION}", {}, FIND_JOBS)
     await declare(db, queue)
 
     # Most flows need no call of flow_set().
     call = _OPEN
     if any(value is not None for value in extras.values()):
         call, values = _OPEN_AND_SET, {**values, **extras}
-    rows = await fetch_async(db, f"SELECT CAST({call} AS text)", values, FIND_JOBS)
+    statement = f"SELECT CAST({call} AS text) WHERE {_TRANSACTION} = CAST(%(transaction)s AS text)"
+    rows = await fetch_async(db, statement, values, FIND_JOBS)
+    if not rows:
+        raise RuntimeError(
+            "flow_open() needs a transaction, or the flow would finish before it has members; "
+            "open it and push them inside db.transaction(), transaction.atomic() or a step"
+        )
     return UUID(rows[0][0])
 
 

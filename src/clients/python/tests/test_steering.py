@@ -246,7 +246,17 @@ def test_each_function_takes_a_typed_queue(library):
         assert not await call("ensure_queue", lease="5 s")
         assert options_of(orders.name) == {"retry_limit": 9, "lease": "5 s"}
         await call("push_batch", [Order(2)])
-        await call("flow_open", Order(3))
+        with pytest.raises(RuntimeError, match="needs a transaction"):
+            await call("flow_open", Order(3))
+        flows = "SELECT count(*) FROM qlog.job_flows WHERE queue = %s"
+        assert sql(flows, orders.name) == [(0,)]
+        if "async" in library:
+            async with db.transaction():
+                await call("flow_open", Order(3))
+        else:
+            with db.transaction():
+                await call("flow_open", Order(3))
+        assert sql(flows, orders.name) == [(1,)]
         await call("pause_queue", side="pop")
         await call("resume_queue")
         assert await call("job_send", job, "go") == "sent"
