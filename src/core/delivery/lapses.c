@@ -158,7 +158,7 @@ lapses_describe(const QcState *st, const QcLease *lease, QcLapseKind kind, uint3
 		.lease = lease->id, .group = (uint32_t) QC_AT(st, QcGroup, lease->group)->id, .kind = (uint8_t) kind,
 			.pid = pid, .popper = lease->pid, .consumer = lease->consumer,
 			.is_first = !qc_lease_expiring(lease), .had_lost = qc_lease_has_lost(lease) || lease->taken_away, .had_followers = lease->took_followers,
-			.was_whole = lease->nflights == lease->taken
+			.had_acks = lease->acked > 0, .was_whole = lease->nflights == lease->taken
 	};
 }
 

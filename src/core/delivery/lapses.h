@@ -46,6 +46,7 @@ typedef struct QcLapse
 	bool		is_first:1;		/* of its lease, whose other runs are all newer */
 	bool		had_lost:1;		/* it had lost messages before, not by its own answer */
 	bool		had_followers:1;	/* QcLease.took_followers */
+	bool		had_acks:1;		/* a part of it had been acknowledged */
 	bool		was_whole:1;	/* the lease still held all its messages */
 	bool		is_foreign:1;	/* QC_LAPSE_GIVEN_BACK: probably not by the lease's worker */
 	bool		has_given_back:1;	/* first run: the lease has runs of that kind */

@@ -129,6 +129,10 @@ late_fate_of_taken(QcLate *late, QcLatePlace place)
 	/* Of two transactions that have raced with their answers, the second has repeated the work. */
 	if (heir != NULL || late->answerer.backend != 0)
 		return QC_FATE_LOST;
+
+	/* So has an ack that names a message of an earlier late ack. */
+	if (late->is_ack && late->by_id && qc_acked_find(late->st, inheritance->heir) != NULL)
+		return QC_FATE_LOST;
 	return qc_lease_ended_well(late->st, inheritance->heir, 0) ? QC_FATE_ANSWERED : QC_FATE_LOST;
 }
 

@@ -37,6 +37,7 @@ typedef struct QcLate
 	uint32_t	pid;
 	uint32_t	backend;		/* as in QcClaimant */
 	bool		by_id;			/* the answer names its messages */
+	bool		is_ack;			/* it is not a reject */
 	bool		has_own_heir;	/* an earlier late answer of this transaction has one of them */
 	QcLatePlace put_off;		/* the last message that was found to be put off */
 	QcClaimant	locker;			/* for QC_FATE_LOCKED */

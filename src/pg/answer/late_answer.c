@@ -13,6 +13,7 @@
 #include "pg/log/append.h"
 #include "pg/log/flush.h"
 #include "pg/log/heartbeat.h"
+#include "pg/answer/excused.h"
 #include "pg/answer/lease.h"
 #include "pg/shared/consumers.h"
 #include "pg/shared/shmem.h"
@@ -154,7 +155,10 @@ late_compare_held(const void *a, const void *b)
 	return x->run != y->run ? qc_compare_u64(&x->run, &y->run) : qc_compare_u64(&x->position, &y->position);
 }
 
-/* List those of n messages that the lease held at its end, or return false if it is forgotten by now. Takes the state lock, shared. */
+/*
+ * List those of n messages that the lease held at its end, and move them to the front of the array. Returns false if the
+ * lease is forgotten by now. Takes the state lock, shared.
+ */
 static bool
 late_list_held(Late *late, const QlogLeasedId **messages, uint32 n)
 {
@@ -171,8 +175,10 @@ late_list_held(Late *late, const QlogLeasedId **messages, uint32 n)
 		{
 			uint64		run = qc_lapses_find_held(&qlog_shared->lapses, &late->judge.lapsed, messages[i]->partition, messages[i]->position);
 
-			if (run != 0)
-				held[late->nlocs++] = (Held) {run, messages[i]->partition, messages[i]->position};
+			if (run == 0)
+				continue;
+			held[late->nlocs] = (Held) {run, messages[i]->partition, messages[i]->position};
+			messages[late->nlocs++] = messages[i];
 		}
 		qlog_unlock_state();
 	}
@@ -185,7 +191,7 @@ late_list_held(Late *late, const QlogLeasedId **messages, uint32 n)
 
 /*
  * List the named messages that the lease held at its end. Returns false if an id is not among them, and may be that of a
- * lost message. The session's cache may also know messages that had left the lease before its end.
+ * lost or an acknowledged message. The session's cache may also know messages that had left the lease before its end.
  */
 static bool
 late_list_named(Late *late, Datum message_ids)
@@ -206,6 +212,8 @@ late_list_named(Late *late, Datum message_ids)
 		return false;
 	if (late->nlocs >= qlog_lease_count_ids(message_ids))
 		return true;
+	if (late->judge.is_ack && first->had_acks && !qlog_excused_or_held(late->lease, message_ids, named, late->nlocs))
+		return false;
 	return known->n >= first->nheld && !first->had_lost && !first->had_followers;
 }
 
@@ -364,10 +372,21 @@ qlog_late_has_missed(uint64 id, bool by_id)
 	return has_missed;
 }
 
+bool
+qlog_late_names_acked(uint64 id, Datum message_ids)
+{
+	QlogLease	lease;
+
+	return qlog_lease_look(id, false, true, message_ids, &lease) && lease.has_acks &&
+		!qlog_excused_or_held(id, message_ids, lease.named, lease.nlocs);
+}
+
 /* List the messages that the answer means, and keep the free ones. Unless it returns QC_FATE_FREE, the list is void. */
 static QcFate
 late_judge(Late *late, bool by_id, Datum message_ids)
 {
+	if (by_id && late->judge.is_ack && qlog_late_names_acked(late->lease, message_ids))
+		return QC_FATE_LOST;
 	if (!late_find_lease(late))
 		return qlog_late_has_missed(late->lease, by_id) ? QC_FATE_LOST : QC_FATE_ANSWERED;
 
@@ -426,7 +445,7 @@ qlog_late_answer(uint64 lease, bool by_id, Datum message_ids, bool is_ack)
 	do
 	{
 		QcLate		judge = {.st = qlog_state, .lapses = &qlog_shared->lapses, .pid = (uint32) MyProcPid, .backend = QLOG_MY_BACKEND,
-			.by_id = by_id, .answerer = late.judge.answerer};
+			.by_id = by_id, .is_ack = is_ack, .answerer = late.judge.answerer};
 
 		late = (Late) {.lease = lease, .judge = judge};
 		fate = late_judge(&late, by_id, message_ids);

@@ -193,6 +193,7 @@ lease_copy_first(Copy *copy, char *name)
 	lease->group = QC_AT(qlog_state, QcGroup, found->group)->id;
 	lease->taken = found->taken;
 	lease->held = found->nflights;
+	lease->has_acks = found->acked > 0;
 	lease->has_members = qlog_lease_may_have_members(found);
 	if (!qlog_lease_mine(found, (uint32) MyProcPid))
 		return COPY_FOREIGN;
@@ -459,10 +460,11 @@ qlog_lease_select(QlogLease *lease, bool by_id, Datum message_ids)
 			met[qlog_ids_find(lease->named[i]->id, ids, nids)] = true;
 		if (qlog_stage_is_done(lease->id, loc->partition, loc->position))
 			continue;
+		if (n < i && by_id)
+			lease->named[n] = lease->named[i];
 		lease->locs[n++] = *loc;
 	}
 	lease->nlocs = n;
-	lease->named = NULL;
 	return lease_first_missing(ids, nids, met);
 }
 

@@ -23,10 +23,11 @@ typedef struct QlogLease
 	QlogName	queue_name;
 	uint32		taken;			/* messages that were delivered under it */
 	uint32		held;			/* messages that it still holds */
+	bool		has_acks;		/* an earlier transaction has acknowledged a part of it */
 	bool		has_members;	/* it may have members of flows (members.h) */
 	uint32		nlocs;
 	QlogLocation *locs;			/* its messages in the order of their delivery */
-	const QlogLeasedId **named; /* their ids, from a look by id until qlog_lease_select() */
+	const QlogLeasedId **named; /* their ids, after a look by id */
 } QlogLease;
 
 /* The lease whose handler is being called, or 0. Any look at its messages raises 55006, so that the function cannot answer it. */

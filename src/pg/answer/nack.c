@@ -24,6 +24,7 @@
 #include "pg/log/flush.h"
 #include "pg/log/heartbeat.h"
 #include "pg/answer/dead_letter.h"
+#include "pg/answer/excused.h"
 #include "pg/group/failure.h"
 #include "pg/answer/late_answer.h"
 #include "pg/answer/lease.h"
@@ -524,20 +525,22 @@ nack_log_slice(Answer *answer, const QlogLease *slice, int64 at)
 
 /* Give back the selected messages of a large lease slice by slice, until it is gone or a message is pinned. */
 static void
-nack_log_slices(Answer *answer, QlogLease *lease, int64 at)
+nack_log_slices(Answer *answer, const QlogLease *selected, int64 at)
 {
+	QlogLease	rest = *selected;
+
 	/* The work is short, and a cancel must not leave it half done. */
 	HOLD_CANCEL_INTERRUPTS();
-	while (lease->nlocs > 0)
+	while (rest.nlocs > 0)
 	{
 		QlogLease	slice;
 
-		qlog_prefault_state(lease->nlocs);
-		slice = nack_cut_slice(answer, lease);
+		qlog_prefault_state(rest.nlocs);
+		slice = nack_cut_slice(answer, &rest);
 		answer->ranges = qlog_lease_ranges(&slice, &answer->nranges);
 		if (!nack_log_slice(answer, &slice, at))
 			break;
-		if (lease->nlocs > 0)
+		if (rest.nlocs > 0)
 			qlog_yield_state();
 	}
 	RESUME_CANCEL_INTERRUPTS();
@@ -624,6 +627,7 @@ static void
 nack_try(Answer *answer, bool by_id, Datum ids)
 {
 	QlogLease	lease;
+	int64		given_before = answer->given;
 	int64		at;
 
 	answer->is_cut_short = !qlog_lease_look(answer->lease, false, by_id, ids, &lease);
@@ -652,6 +656,10 @@ nack_try(Answer *answer, bool by_id, Datum ids)
 		nack_log_slices(answer, &lease, at);
 	else
 		(void) nack_log_slice(answer, &lease, at);
+
+	/* If fewer have left than were selected, an ack may have come first. */
+	if (by_id && lease.nlocs < lease.held && answer->given - given_before >= lease.nlocs)
+		qlog_excused_note(lease.id, lease.named, lease.nlocs);
 }
 
 /* Repeat nack_try() until no other transaction is committing an answer to its messages. */
