@@ -700,7 +700,7 @@ withhold_nacked(void *context, SimProc *p)
 	{
 		QcWithheld *message = &answer->withheld[answer->nwithheld];
 
-		*message = (QcWithheld) {.partition = held->damages[i].partition, .position = held->damages[i].position, .group = held->group_id};
+		*message = (QcWithheld) {.partition = held->damages[i].partition, .position = held->damages[i].position, .group = held->group_id, .lease = held->lease};
 		answer->nwithheld += qc_withhold(p->server->st, message, now + p->world->config.lease_us, now);
 	}
 }

@@ -194,6 +194,12 @@ small holds 1 "variant 1 is caught: a step checks its lease only at the call"
 small holds 2 "variant 2 is caught: the pin ends before the step is visible"
 small holds 3 "variant 3 is caught: the pin outlasts the commit"
 
+small given_back 0 "correct model"
+small given_back 1 "variant 1 is caught: a COMMIT ignores that its watch is gone"
+small given_back 2 "variant 2 is caught: a pop passes a sealed watch"
+small given_back 3 "variant 3 is caught: the watch follows the release"
+small given_back 4 "variant 4 is caught: a watch outlasts its transaction"
+
 small finish 0 "correct model"
 small finish 1 "variant 1 is caught: an ack ignores a claim"
 small finish 2 "variant 2 is caught: a claim ignores a pin"

@@ -13,6 +13,8 @@
 #include "core/state/alarm.h"
 #include "core/state/timer.h"
 
+#define RECHECK_US INT64_C(100000)	/* for a lease that is past its time, but has not ended */
+
 /* Return the message's flight if it is due or waits for its timer, and otherwise NULL. */
 static QcFlight *
 withhold_find_flight(QcState *st, const QcWithheld *message)
@@ -71,13 +73,33 @@ qc_withhold(QcState *st, QcWithheld *message, int64_t until, int64_t monotonic)
 	else
 	{
 		/* If it is withheld or in its group's line, another session has given it back just before. */
-		if (timer->withholds || timer->in_line || timer->tick > (uint64_t) until / QC_TICK_US)
+		if (timer->withholds || timer->in_line)
 			return false;
-		qc_timer_postpone(st, timer, until);
+		if (timer->tick <= (uint64_t) until / QC_TICK_US)
+			qc_timer_postpone(st, timer, until);
 	}
 	timer->withholds = 1;
-	message->until_tick = timer->tick;
+	flight->given_back_by = message->lease;
+	message->due = flight->due;
 	return true;
+}
+
+/* Return the message's flight if it is still withheld. By now another transaction may withhold it, for a later lease. */
+static QcFlight *
+withhold_find_own(QcState *st, const QcWithheld *message)
+{
+	QcFlight   *flight = withhold_find_flight(st, message);
+
+	if (flight == NULL || flight->state != QC_FLIGHT_WAITING)
+		return NULL;
+	return QC_AT(st, QcTimer, flight->timer)->withholds && flight->given_back_by == message->lease ? flight : NULL;
+}
+
+bool
+qc_withhold_lasts(QcState *st, const QcWithheld *message)
+{
+	qc_assert_exclusive(st);
+	return withhold_find_own(st, message) != NULL;
 }
 
 void
@@ -88,17 +110,18 @@ qc_withhold_end(QcState *st, const QcWithheld *message)
 	QcTimer    *timer;
 
 	qc_assert_exclusive(st);
-	flight = withhold_find_flight(st, message);
-	timer = flight == NULL ? NULL : QC_AT(st, QcTimer, flight->timer);
-
-	/*
-	 * A timer that has fired may go on with another purpose, or another transaction may withhold
-	 * the message by now.
-	 */
-	if (timer == NULL || !timer->withholds || timer->in_line || timer->tick != message->until_tick)
+	flight = withhold_find_own(st, message);
+	if (flight == NULL)
 		return;
+	timer = QC_AT(st, QcTimer, flight->timer);
 	timer->withholds = 0;
-	if (message->own_tick == 0)
+	if (flight->due == QC_NEVER)
+		return;
+
+	/* A reschedule has given it another time. */
+	if (flight->due != message->due)
+		own_time = flight->due > st->last_created_at ? flight->due - st->wall_offset : 0;
+	if (own_time <= 0)
 	{
 		qc_timer_disarm(st, &flight->timer);
 		qc_flight_due(st, flight);
@@ -106,4 +129,17 @@ qc_withhold_end(QcState *st, const QcWithheld *message)
 	}
 	qc_timer_postpone(st, timer, own_time);
 	qc_timers_call(st, own_time);
+}
+
+bool
+qc_withhold_goes_on(QcState *st, QcFlight *flight, int64_t monotonic)
+{
+	QcTimer    *timer = QC_AT(st, QcTimer, flight->timer);
+	const QcLease *lease = timer->withholds ? qc_lease_by_id(st, flight->given_back_by) : NULL;
+
+	qc_assert_exclusive(st);
+	timer->withholds = lease != NULL;
+	if (lease != NULL)
+		qc_timer_postpone(st, timer, lease->deadline > monotonic ? lease->deadline : monotonic + RECHECK_US);
+	return lease != NULL;
 }

@@ -4,7 +4,7 @@
  *
  * The message has left its lease as the log says. Only its timer is set later, which is neither logged nor stored: a
  * crash ends the transaction too. So a withheld message needs no lock, and delays no other consumer group. If nobody
- * ends the withholding, the timer does.
+ * ends the withholding, the timer does, once that lease has ended.
  *
  * The caller holds the state lock exclusively.
  */
@@ -13,23 +13,30 @@
 
 #include "core/state/state.h"
 
-/* One withheld message. The ticks are those of the timer wheel. */
+/* One withheld message. */
 typedef struct QcWithheld
 {
 	uint64_t	partition;
 	uint64_t	position;
 	uint64_t	group;
-	uint64_t	until_tick;
-	uint64_t	own_tick;		/* at which its own delay ends; 0 = it has none */
+	uint64_t	lease;			/* that it has left */
+	uint64_t	own_tick;		/* of the timer wheel, at which its own delay ends; 0 = it has none */
+	int64_t		due;			/* of its flight, by which a reschedule is noticed */
 } QcWithheld;
 
 /*
- * Withhold the message that the first three fields name until the monotonic time `until`, and fill in the others. Call this
- * in the hold that has put it back. Returns false if it needs no withholding, or if there is no memory for a timer.
+ * Withhold the message that the first four fields name, at least until the monotonic time `until`, and fill in the others.
+ * Call this in the hold that has put it back. Returns false if it does not wait, or if there is no memory for a timer.
  */
 extern bool qc_withhold(QcState *st, QcWithheld *message, int64_t until, int64_t monotonic);
 
-/* Give the message its own time again. Does nothing if it has fallen due, or was removed or rescheduled meanwhile. */
+/* Is the message still withheld? Then it has not been delivered since. */
+extern bool qc_withhold_lasts(QcState *st, const QcWithheld *message);
+
+/* Give the message its own time again. Does nothing if it has fallen due or was removed meanwhile. */
 extern void qc_withhold_end(QcState *st, const QcWithheld *message);
+
+/* The timer of a flight has fired. If it withholds the flight for a lease that still runs, set it later and return true. */
+extern bool qc_withhold_goes_on(QcState *st, QcFlight *flight, int64_t monotonic);
 
 #endif							/* QC_DELIVERY_WITHHOLD_H */

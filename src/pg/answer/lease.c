@@ -468,6 +468,33 @@ qlog_lease_select(QlogLease *lease, bool by_id, Datum message_ids)
 	return lease_first_missing(ids, nids, met);
 }
 
+const uint8 **
+qlog_lease_selected_ids(const QlogLease *lease, uint32 *n)
+{
+	const QlogLeaseIds *known = qlog_lease_ids_cached(lease->id);
+	const uint8 **ids = palloc(lease->nlocs * sizeof(*ids));
+	QlogLease	whole;
+	uint32		from = 0;
+
+	*n = 0;
+	if (known == NULL && lease_look_at(lease->id, true, NULL, 0, &whole))
+		known = qlog_lease_ids_read(lease->id, whole.locs, whole.nlocs);
+
+	/* Both lists are in the order of delivery. */
+	for (const QlogLocation *loc = lease->locs; known != NULL && loc < lease->locs + lease->nlocs; loc++)
+	{
+		uint32		at = from;
+
+		while (at < known->n && (known->messages[at].partition != loc->partition || known->messages[at].position != loc->position))
+			at++;
+		if (at == known->n)
+			continue;
+		ids[(*n)++] = known->messages[at].id;
+		from = at + 1;
+	}
+	return ids;
+}
+
 QcAckItem *
 qlog_lease_ranges(const QlogLease *lease, uint32 *nranges)
 {

@@ -102,6 +102,12 @@ qlog_lease_select_some(QlogLease *lease, bool by_id, Datum message_ids)
 	return qlog_lease_select(lease, by_id, message_ids) != NULL || (!by_id && has_shrunk);
 }
 
+/*
+ * Return the *n ids of the selected messages as a palloc'ed array, without those that cannot be read. The ids are valid as
+ * long as a QlogLeaseIds is. This may read the log.
+ */
+extern const uint8 **qlog_lease_selected_ids(const QlogLease *lease, uint32 *n);
+
 /* Return the messages as at most lease->nlocs palloc'ed ranges, for use in effects. */
 extern QcAckItem *qlog_lease_ranges(const QlogLease *lease, uint32 *nranges);
 

@@ -160,7 +160,7 @@ nack_encode_renewal(Answer *answer, QcSmallPlan *small)
 }
 
 /*
- * Sequence the nack, and withhold its messages for as long as their lease could have kept them. The later messages of an
+ * Sequence the nack, and withhold its messages at least for the time of their lease. The later messages of an
  * ordered partition wait behind these. The caller holds the state lock exclusively.
  */
 static void
@@ -177,7 +177,7 @@ nack_sequence_withheld(const Answer *answer, QcPlan *plan)
 
 	qlog_append_sequence(plan);
 	for (const QlogLocation *loc = slice->locs; loc < slice->locs + slice->nlocs; loc++)
-		qlog_given_back_withhold((QcWithheld) {.partition = loc->partition, .position = loc->position, .group = slice->group}, until, now);
+		qlog_given_back_withhold((QcWithheld) {.partition = loc->partition, .position = loc->position, .group = slice->group, .lease = answer->lease}, until, now);
 }
 
 /*
@@ -643,6 +643,13 @@ nack_try(Answer *answer, bool by_id, Datum ids)
 	answer->ranges = qlog_lease_ranges(&lease, &answer->nranges);
 	nack_check_staged_answers(answer, &lease);
 	qlog_heartbeat_await(&lease.queue.options, false);
+	if (qlog_given_back_guards(lease.id))
+	{
+		uint32		n;
+		const uint8 **selected = qlog_lease_selected_ids(&lease, &n);
+
+		qlog_given_back_watch(lease.id, selected, n);
+	}
 	nack_note_whole_batch(answer, &lease);
 	qlog_late_note_give_back(lease.id, lease.nlocs == lease.held);
 	if (answer->is_unjudged && answer->backs_off)

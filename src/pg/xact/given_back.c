@@ -4,16 +4,26 @@
  */
 #include "pg/xact/given_back.h"
 
+#include "access/xact.h"
 #include "miscadmin.h"
 #include "tcop/pquery.h"
 
+#include "pg/base/sqlstates.h"
 #include "pg/shared/shmem.h"
 #include "pg/xact/require_ack.h"
 #include "pg/xact/stage.h"
+#include "pg/xact/watches.h"
 
 #include "core/state/walk.h"
 
 #define FIRST_ROOM 8
+
+/* A watch of this transaction, and the lease that its message has left. */
+typedef struct Watched
+{
+	uint64		key;
+	uint64		lease;
+} Watched;
 
 /* The arrays are in the memory of the stage. */
 typedef struct GivenBack
@@ -26,6 +36,10 @@ typedef struct GivenBack
 	QcWithheld *withheld;
 	uint32		nwithheld;
 	uint32		maxwithheld;
+	Watched    *watched;
+	uint32		nwatched;
+	uint32		maxwatched;
+	bool		lacks_watches;	/* there was no room for some */
 } GivenBack;
 
 static GivenBack given;
@@ -67,6 +81,81 @@ qlog_given_back_has(uint64 lease)
 }
 
 bool
+qlog_given_back_guards(uint64 lease)
+{
+	return lease == given.called_for && given.has_rows;
+}
+
+/*
+ * Seal the watches, and return 0. If a message was delivered again, return the lease that it has left. Without a watch,
+ * that is assumed of a message that is no longer withheld.
+ */
+static uint64
+given_seal_watches(void)
+{
+	uint32		nwithheld = given.lacks_watches ? given.nwithheld : 0;
+	uint64		lost = 0;
+
+	qlog_lock_state();
+	for (uint32 i = 0; lost == 0 && i < Max(given.nwatched, nwithheld); i++)
+	{
+		if (i > 0 && i % QC_WALK_SLICE == 0)
+			qlog_next_slice();
+		if (i < given.nwatched && !qlog_watch_seal(given.watched[i].key))
+			lost = given.watched[i].lease;
+		else if (i < nwithheld && !qc_withhold_lasts(qlog_state, &given.withheld[i]))
+			lost = given.withheld[i].lease;
+	}
+	qlog_unlock_state();
+	return lost;
+}
+
+static void
+given_refuse_if_delivered(XactEvent event, void *arg)
+{
+	uint64		lost;
+
+	(void) arg;
+	if ((event != XACT_EVENT_PRE_COMMIT && event != XACT_EVENT_PRE_PREPARE) || (given.nwatched == 0 && !given.lacks_watches))
+		return;
+	if (qlog_xact_has_work() && (lost = given_seal_watches()) != 0)
+		ereport(ERROR,
+				(errcode(QLOG_ERRCODE_LEASE_LOST),
+				 errmsg("cannot commit the work of lease " INT64_FORMAT ", whose message was delivered again", (int64) lost),
+				 errdetail("The transaction has changed rows and then given the message back. The next worker has not seen these rows, so the work could happen twice."),
+				 errhint("Go on with the next pop. Give messages back just before COMMIT.")));
+}
+
+/* As in require_ack.c, only a session that needs the callback has it. It runs before those of qlog and Citus. */
+void
+qlog_given_back_watch(uint64 lease, const uint8 **ids, uint32 n)
+{
+	static bool is_registered;
+	const QcLease *found;
+
+	if (!is_registered)
+		RegisterXactCallback(given_refuse_if_delivered, NULL);
+	is_registered = true;
+	while (given.maxwatched - given.nwatched < n)
+		given.watched = qlog_stage_grow(given.watched, given.maxwatched, &given.maxwatched, sizeof(Watched), FIRST_ROOM);
+	qlog_lock_state();
+	for (uint32 i = 0; i < n && (found = qc_lease_by_id(qlog_state, lease)) != NULL;)
+	{
+		const QcGroup *group = QC_AT(qlog_state, QcGroup, found->group);
+		QlogName	name = {qc_name_at(qlog_state, group->name), group->name_len};
+		uint64		key = qlog_watch_key(QC_AT(qlog_state, QcQueue, found->queue)->id, name, ids[i]);
+
+		if (qlog_watch_add(key))
+			given.watched[given.nwatched++] = (Watched) {key, lease};
+		else
+			given.lacks_watches = true;
+		if (++i % QC_WALK_SLICE == 0)
+			qlog_next_slice();
+	}
+	qlog_unlock_state();
+}
+
+bool
 qlog_given_back_make_room(uint64 lease, uint32 n)
 {
 	if (lease != given.called_for)
@@ -87,17 +176,20 @@ qlog_given_back_withhold(QcWithheld message, int64 until, int64 monotonic)
 		given.withheld[given.nwithheld++] = message;
 }
 
-/* Hand the withheld messages on, in the order in which they were given back. */
+/* End the watches, and hand the withheld messages on in the order in which they were given back. */
 static pg_noinline void
 given_end_withholding(void)
 {
 	HOLD_INTERRUPTS();
 	qlog_lock_state();
-	for (uint32 i = 0; i < given.nwithheld; i++)
+	for (uint32 i = 0; i < Max(given.nwatched, given.nwithheld); i++)
 	{
 		if (i > 0 && i % QC_WALK_SLICE == 0)
 			qlog_next_slice();
-		qc_withhold_end(qlog_state, &given.withheld[i]);
+		if (i < given.nwatched)
+			qlog_watch_remove(given.watched[i].key);
+		if (i < given.nwithheld)
+			qc_withhold_end(qlog_state, &given.withheld[i]);
 	}
 	qlog_unlock_state();
 	RESUME_INTERRUPTS();
@@ -108,7 +200,7 @@ qlog_given_back_end(void)
 {
 	if (given.called_for == 0)
 		return;
-	if (given.nwithheld > 0)
+	if (given.nwatched > 0 || given.nwithheld > 0)
 		given_end_withholding();
 	given = (GivenBack) {0};
 }

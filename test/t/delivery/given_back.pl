@@ -1,5 +1,5 @@
 # What a transaction with rows gives back reaches no other worker until that transaction ends or is prepared.
-# That takes no lock, and lasts at most for the time of the lease.
+# That takes no lock, and lasts only as long as the lease. If it is delivered all the same, the rows do not commit.
 
 use strict;
 use warnings;
@@ -101,8 +101,91 @@ is(popped(q{, wait => '5 s'}), '1|1', 'and the end of the session');
 $lease = leased(1);
 $worker->value("begin; $write; select queue_renew($lease, '1 s'); select queue_release($lease)");
 ok($node->poll_sql("select count(*) = 1 from queue_pop('$queue', lease => '1 h')"), 'an idle transaction keeps a message only for the time of its lease');
-$worker->value('commit');
+like(($worker->query('commit'))->{error}, qr/^QL001$/, 'and then its rows do not commit');
 is(popped(), '0|0', 'and its end leaves the next lease alone');
+
+# Each of these makes the message due before the COMMIT. It is then acknowledged, or given back by a transaction that is still open.
+my $revive = q{update qlog_messages set state = 'dead' where queue = QUEUE and consumer_group = ''; commit; select queue_redrive(QUEUE)};
+foreach my $case (
+	[ 'a redrive', 'queue_release', '{}', $revive, 'commit' ],
+	[ 'a redrive', 'queue_release', '{}', $revive, q{prepare transaction 'x'} ],
+	[ 'a redrive after the last attempt', 'queue_nack', '{"retry_limit": 0}', 'select queue_redrive(QUEUE)', 'commit' ])
+{
+	my ($what, $call, $options, $change, $end) = @$case;
+
+	foreach my $next ('', 'select queue_ack(LEASE)', "begin; $write; select queue_release(LEASE)")
+	{
+		$lease = leased(1, options => $options);
+		my $pooled = QlogWire->to($node);
+		$pooled->value("begin; $write; select $call($lease)");
+		$other->value('begin; ' . $change =~ s/QUEUE/'$queue'/gr . '; commit');
+		$other->value("select count(*) from queue_pop('$queue', 1, 'search')");
+		$other->value($next =~ s/LEASE/$other->value("select lease_id from queue_pop('$queue')")/er) if $next;
+		is($pooled->query($end)->{error} // 'done', $next ? 'QL001' : 'done', "$end after $what and \"$next\"");
+		$other->value('commit') if $next =~ /^begin/;
+		$other->value(q{commit prepared 'x'}) if !$next && $end ne 'commit';
+		$pooled->close;
+	}
+}
+
+$lease = leased(1);
+$worker->value("begin; savepoint s; $write; select queue_release($lease); rollback to s");
+$other->value('begin; ' . $revive =~ s/QUEUE/'$queue'/gr);
+is(popped() . '|' . ($worker->query('commit')->{error} // 'done'), '1|1|done', 'a transaction that has rolled its rows back commits');
+
+foreach my $delay ('0', '2 h', 'infinity')
+{
+	$lease = leased(1);
+	$worker->value("begin; $write; select queue_release($lease, delay => '$delay')");
+	$other->value("update qlog_messages set visible_at = now() where queue = '$queue'");
+	is(popped() . '|' . $worker->query('commit')->{error}, '1|1|QL001', "no rows commit if a message with the delay $delay is rescheduled and delivered");
+}
+
+# The lease of a third message shows when the first time of the worker's lease has passed.
+foreach my $delay ('0', '1100 ms')
+{
+	$lease = leased(2);
+	$worker->value("begin; $write; select queue_renew($lease, '1 s');
+		select queue_release($lease, array[message_id], '$delay') from qlog_messages where queue = '$queue' and consumer_group = '' and position = 0;
+		select queue_renew($lease, '1 h')");
+	my $clock = $other->value("select lease_id from queue_pop('$queue', 1, 'search', lease => '1200 ms')");
+	$node->poll_sql("select count(*) = 0 from qlog_leases where lease_id = $clock");
+	is(popped(), '0|0', "a renewed lease keeps withholding a message with the delay $delay");
+	is($worker->value("select queue_ack($lease)") . ($worker->value('commit') // '') . '|' . popped(), '1|1|1', 'and its worker commits');
+}
+
+# The COMMIT has checked its watches, and then waits for a lock on another message of its lease.
+$lease = leased(2, options => '{"retry_limit": 0}');
+my $locker = QlogWire->to($node);
+$worker->value("begin; insert into progress values (77);
+	select queue_nack($lease, array[message_id]) from qlog_messages where queue = '$queue' and consumer_group = '' and position = 0;
+	select queue_ack($lease)");
+$other->value("select queue_redrive('$queue')");
+$locker->value("begin; select from qlog_messages where queue = '$queue' and consumer_group = '' and state = 'leased' for update");
+my $waiting = 0;
+foreach my $step ([ $worker, 'commit' ], [ $other, "select from queue_pop('$queue'); select count(*) from progress where chunk = 77" ])
+{
+	$step->[0]->send_query($step->[1]);
+	$node->poll_sql('select count(*) = ' . ++$waiting . q{ from pg_stat_activity where wait_event_type = 'Lock'}) or die 'no wait';
+}
+$locker->value('commit');
+is(($worker->result->{error} // 'done') . '|' . $other->result->{rows}[-1][0], 'done|1', 'a pop waits for a COMMIT that has passed its check, and finds its rows');
+
+# More messages than there are watches.
+foreach my $is_disturbed (0, 1)
+{
+	$queue = 'q' . ++$queues;
+	$other->value("select count(queue_push('$queue', '1')) from generate_series(1, 18000)");
+	my @leases = map { $worker->value("select min(lease_id) from queue_pop('$queue', 9000, lease => '1 h')") } 1, 2;
+	$worker->value("begin; $write; " . join '; ', map { "select queue_release($_)" } @leases);
+	if ($is_disturbed)
+	{
+		$other->value("update qlog_messages set state = 'dead' where queue = '$queue' and position = 17999");
+		$other->value("select queue_redrive('$queue')");
+		is(popped(), '1|1', 'a message without a watch is delivered again');
+	}
+	is($worker->query('commit')->{error} // 'done', $is_disturbed ? 'QL001' : 'done', 'the COMMIT of a transaction that lacks watches');
+}
 
 $lease = leased(1, before => "begin; $write", time => '10 ms');
 $worker->value("select queue_release($lease)");
