@@ -73,7 +73,7 @@ mend(QcFiles *files, const Seen *before)
 	{
 		const QcFinding *finding = &before->findings[i];
 		QcStatus	status = finding->bytes == 0 ? QC_INVALID :
-			qc_verify_mend(files, finding, 77, &err);
+			qc_verify_mend(files, finding, 0, 0, 77, &err);
 
 		FUZZ_CHECK(status == QC_OK || status == QC_INVALID || status == QC_SHORT);
 		mended += status == QC_OK;

@@ -323,7 +323,7 @@ test_mend(void)
 	for (uint32_t i = 0; i < 2; i++)
 	{
 		CHECK(qc_verify_mendable(&findings[i]));
-		CHECK_U64(qc_verify_mend(&hand.files, &findings[i], 77, &err), QC_OK);
+		CHECK_U64(qc_verify_mend(&hand.files, &findings[i], 0, 0, 77, &err), QC_OK);
 	}
 	check_kept(places[3], bytes, len);
 	verify(1, 0);
@@ -337,7 +337,7 @@ test_mend(void)
 	/* the header */
 	flip(3);
 	verify(1, 0);
-	CHECK_U64(qc_verify_mend(&hand.files, &findings[0], 77, &err), QC_OK);
+	CHECK_U64(qc_verify_mend(&hand.files, &findings[0], 0, 0, 77, &err), QC_OK);
 	verify(1, 0);
 	CHECK_U64(nfindings, 0);
 
@@ -345,7 +345,7 @@ test_mend(void)
 	findings[0].position = places[5];
 	findings[0].bytes = QC_RECORD_HEADER_SIZE - 1;
 	CHECK(!qc_verify_mendable(&findings[0]));
-	CHECK_U64(qc_verify_mend(&hand.files, &findings[0], 77, &err), QC_INVALID);
+	CHECK_U64(qc_verify_mend(&hand.files, &findings[0], 0, 0, 77, &err), QC_INVALID);
 	end();
 }
 
@@ -369,7 +369,7 @@ test_mend_cut_short(void)
 		finding = findings[0];
 		sim_disk_reseed(hand.disk, step);
 		sim_disk_crash_at(hand.disk, sim_disk_steps(hand.disk) + step, SIM_MIDDLE);
-		done = qc_verify_mend(&hand.files, &finding, 77, &err) == QC_OK;
+		done = qc_verify_mend(&hand.files, &finding, 0, 0, 77, &err) == QC_OK;
 		sim_disk_reboot(hand.disk, SIM_RANDOM, SIM_RANDOM);
 		qc_files_init(&hand.files, hand.io, QC_LAYOUT_FLAT);
 		verify(1, 0);
@@ -377,7 +377,7 @@ test_mend_cut_short(void)
 			CHECK(was_seen(p) == (p != 3));
 		CHECK(!done || nfindings == 0);
 		if (nfindings > 0)
-			CHECK_U64(qc_verify_mend(&hand.files, &findings[0], 77, &err), QC_OK);
+			CHECK_U64(qc_verify_mend(&hand.files, &findings[0], 0, 0, 77, &err), QC_OK);
 		check_kept(places[3], bytes, len);
 		verify(1, 0);
 		CHECK_U64(nfindings, 0);

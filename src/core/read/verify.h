@@ -23,6 +23,7 @@ typedef struct QcFinding
 	uint64_t	next_seq;		/* of the record behind it, 0 = none */
 	bool		by_index;		/* the only evidence is the .qidx, which may predate a rewrite */
 	bool		foreign;		/* the record there, and maybe more of the file, is of another log */
+	bool		is_last;		/* no intact record follows it in the written part of its file */
 	char		text[160];
 } QcFinding;
 
@@ -64,19 +65,23 @@ extern QcStatus qc_verify_lost(QcFiles *files, uint64_t log, uint64_t file, uint
 							   uint64_t bytes, QcLostVisitor visit, void *context, QcError *err);
 
 /*
- * Can the place be mended? A pad or a file header must fit there, and a neighbouring record must
- * supply a seq. Neither holds for the remains after a cut.
+ * Can the place be mended? The end of a file always can. Elsewhere a pad or a file header must fit,
+ * and a neighbouring record must supply a seq.
  */
 extern bool qc_verify_mendable(const QcFinding *finding);
 
 /*
  * Mend a damaged place, so that the records after it can be reached. Its bytes are saved durably
- * in "<file>.bad.<position>", and then replaced by a pad record or a file header. The call may be
- * repeated after a crash. Returns QC_INVALID, and changes nothing, if the place is not mendable.
+ * in "<file>.bad.<position>", and then replaced by a pad record or a file header, or by zeros at the
+ * end of a closed file. The call may be repeated after a crash. Returns QC_INVALID, and changes
+ * nothing, if the place is not mendable.
+ *
+ * `end` is that of the verification. If the damage reaches it, the pads do too, so a file that was cut
+ * short gets its length back. `through` is then the last seq that a record before `end` can have had.
  *
  * The caller must ensure that no start needs an entry from this place (qc_low_water).
  */
-extern QcStatus qc_verify_mend(QcFiles *files, const QcFinding *finding, int64_t now, QcError *err);
+extern QcStatus qc_verify_mend(QcFiles *files, const QcFinding *finding, uint64_t end, uint64_t through, int64_t now, QcError *err);
 
 /* The two steps of that, for a caller with other bytes: save the old ones, and durably write the new ones. */
 extern QcStatus qc_verify_keep(QcFiles *files, const QcFinding *finding, const uint8_t *bytes, size_t len, QcError *err);

@@ -7,12 +7,15 @@
  * the stash is removed after the start. So the logs are checked as far back as the stash has
  * messages of theirs. The stash is read a second time only if one of them has a hole,
  * or goes on in another file.
+ *
+ * The system log cannot be refilled, because the WAL lacks its confirms. Its holes are padded instead.
  */
 #include "core/recover/recover_int.h"
 
 #include <stdlib.h>
 
 #include "core/base/mutant.h"
+#include "core/read/verify.h"
 #include "core/recover/refill.h"
 
 /* Offer all records of the stash that count. stash.c has dealt with those that are damaged. */
@@ -130,6 +133,40 @@ qc_refill_spare_logs(QcRecovery *rc, QcError *err)
 	return status;
 }
 
+/* The callback QcVerify.finding: keep the first place that can be mended, and stop. */
+static bool
+refill_take_mendable(void *context, const QcFinding *finding)
+{
+	*(QcFinding *) context = *finding;
+	return !qc_verify_mendable(finding);
+}
+
+/*
+ * The damage that this start has overcome may reach below the mark, in the file in which the system log then
+ * ended. The checkpoint has all that stood there, and no queue's repair would ever mend it.
+ */
+static QcStatus
+refill_pad_system_log(QcRecovery *rc, QcError *err)
+{
+	const QcRecover *r = rc->r;
+	const QcLogTail *tail = qc_recover_tail(rc, 0);
+	QcScanPlace end = tail->lost ? tail->lost_at : (QcScanPlace) {tail->start_file, tail->start_position};
+	QcFinding	finding = {0};
+	QcVerify	verify = {.files = r->files, .file = end.file, .end = end.position, .context = &finding, .finding = refill_take_mendable};
+	QcStatus	status = QC_OK;
+
+	if ((!tail->lost && r->mended.code == QC_OK && r->given_seq == 0) || end.position <= QC_FILE_HEADER_SIZE)
+		return QC_OK;
+	for (bool is_done = false; !is_done && status == QC_OK && qc_verify_file(&verify, &(QcError) {0}) == QC_INTERRUPTED;)
+	{
+		is_done = finding.is_last;
+		status = qc_verify_mend(r->files, &finding, end.position, r->mark, r->now, err);
+		if (status == QC_OK)
+			status = qc_recover_remove_indexes(r->files, 0, end.file, err);
+	}
+	return status;
+}
+
 QcStatus
 qc_recover_refill(QcRecovery *rc, QcError *err)
 {
@@ -152,5 +189,5 @@ qc_recover_refill(QcRecovery *rc, QcError *err)
 			(void) qc_error_at(&r->first_refilled, QC_DAMAGED, path, part->position, "records could not be read");
 	}
 	qc_refill_end(&refill);
-	return status;
+	return status == QC_OK ? refill_pad_system_log(rc, err) : status;
 }

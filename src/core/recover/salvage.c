@@ -6,7 +6,7 @@
  * up. The later entries are kept (rescue.c), without the work that rests on it (fit.c).
  * losses.c lists the messages that are lost.
  *
- * If a log of the checkpoint is gone or too short, it can continue in a new file. Its queues are
+ * If a log that a queue needs is gone or too short, it can continue in a new file. Its queues are
  * then out of service until qlog_repair has found out which messages are missing. The step "refill"
  * writes back what the WAL has. If that is all that a short log lacks, nothing is given up.
  *
@@ -81,7 +81,7 @@ qc_salvage_log(QcRecovery *rc, QcLogTail *tail, const QcError *why)
 {
 	const QcLog *log = qc_recover_log(rc, tail);
 
-	qc_assert(tail->known && !tail->lost && log != NULL);
+	qc_assert(!tail->lost && log != NULL);
 	if (rc->nlost++ == 0)
 		rc->lost_error = *why;
 	rc->has_missing_log |= why->code != QC_DAMAGED;

@@ -154,16 +154,20 @@ sync_adopt_log(QcRecovery *rc, const QcLogTail *tail, QcLog *log, QcError *err)
 
 /*
  * Create an empty log for a queue in a backup. The backup may hold the queue's creation but have
- * missed the directory, which was made later. No entry below the end has a part there, or it would
- * not be whole.
+ * missed the directory or its file, which were made later. No entry below the end has a part there, or
+ * it would not be whole.
  */
 static QcStatus
-sync_create_log(QcRecovery *rc, QcLog *log, QcError *err)
+sync_create_log(QcRecovery *rc, QcLogTail *tail, QcLog *log, QcError *err)
 {
 	QcStatus	status = qc_log_create_files(rc->r->files, log->id, QC_FIRST_FILE_SIZE, err);
 
 	qc_assert(qc_recover_is_ragged(rc) && log->nqueues > 0);
 	rc->r->changed = true;
+
+	/* A directory without a file has just been retired. */
+	if (tail != NULL)
+		tail->gone = true;
 	log->file = log->last_file = log->index_file = 1;
 	log->tail = log->index_position = QC_FILE_HEADER_SIZE;
 	log->allocated = log->last_allocated = QC_FIRST_FILE_SIZE;
@@ -192,8 +196,8 @@ qc_recover_settle_logs(QcRecovery *rc, QcError *err)
 			status = sync_adopt_log(rc, tail, log, err);
 		else if (tail != NULL && tail->lost)
 			status = qc_salvage_renew_log(rc, tail, log, err);
-		else if (qc_recover_is_ragged(rc) && log->nqueues > 0 && tail == NULL)
-			status = sync_create_log(rc, log, err);
+		else if (qc_recover_is_ragged(rc) && log->nqueues > 0 && (tail == NULL || !tail->known))
+			status = sync_create_log(rc, tail, log, err);
 		else if (log->nqueues > 0 || qc_log_stays(st->shards, log->id))
 		{
 			qc_path_log(path, rc->r->files->layout, log->id);

@@ -156,17 +156,16 @@ static bool
 verify_find_tail(QlogVerify *v, uint64 log_id)
 {
 	const QcLog *log;
-	uint64		seq;
 
 	qlog_lock_state_shared();
 	log = qc_log_by_id(qlog_state, log_id);
 	v->log = log_id;
 	v->file = log == NULL ? 0 : log->file;
 	v->tail = log == NULL ? 0 : log->tail;
-	seq = qlog_state->seq;
+	v->seq = qlog_state->seq;
 	qlog_unlock_state();
 	if (v->file != 0)
-		qlog_write(seq);
+		qlog_write(v->seq);
 	return v->file != 0;
 }
 

@@ -40,6 +40,7 @@ typedef struct QlogVerify
 	uint64		log;
 	uint64		file;
 	uint64		tail;
+	uint64		seq;
 	QcIntervals cover;
 	MemoryContext context;		/* of all of it */
 	bool		failed;			/* no memory, in a callback */

@@ -21,8 +21,9 @@ extern QcStatus qlog_extend(const QcExtend *extend, bool entitled, QcError *err)
 /*
  * Give a log a place for its next records after somebody has removed its files. An entry that has
  * its seq cannot fail any more, so a write to a file that is gone would be a PANIC.
+ * Returns true if the log has left its active file.
  */
-extern void qlog_log_restore_room(uint64 log);
+extern bool qlog_log_restore_room(uint64 log);
 
 /*
  * Make the files of a new log and add it to the state, ahead of the entry that creates its queue.

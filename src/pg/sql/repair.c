@@ -12,7 +12,7 @@
  * 3. A checkpoint and the snapshots pass that entry, so that no start reads the damaged places.
  *
  * 4. The damaged bytes are saved aside and replaced with padding, so that later records can be
- * reached.
+ * reached. An active file that was cut short is padded up to its tail, where a start expects it to go on.
  *
  * 5. The end of the repair is logged, which puts the queue back into service.
  *
@@ -334,13 +334,19 @@ repair_take_mendable(void *context, const QcFinding *finding)
 	return true;
 }
 
+/* Return where the written part of a file ended when it was verified, or 0 if the file was closed. */
+static uint64
+repair_end_of(const Repair *repair, uint64 file)
+{
+	return file == repair->verify.file ? repair->verify.tail : 0;
+}
+
 /* Verify the file of a finding again, and return whether `visit` has found what it looks for. */
 static bool
 repair_recheck(const Repair *repair, Recheck *recheck, bool (*visit) (void *context, const QcFinding *finding))
 {
-	const QlogVerify *v = &repair->verify;
 	QcVerify	verify = {.files = qlog_files(), .log = recheck->finding.log, .file = recheck->finding.file,
-		.end = recheck->finding.file == v->file ? v->tail : 0, .deep = true, .context = recheck, .finding = visit};
+		.end = repair_end_of(repair, recheck->finding.file), .deep = true, .context = recheck, .finding = visit};
 	QcError		err;
 
 	return qc_verify_file(&verify, &err) == QC_OK && recheck->found;
@@ -369,7 +375,7 @@ repair_mend_place(const Repair *repair, const QcFinding *finding)
 
 	qc_error_clear(&err);
 	if (qc_verify_mendable(finding) && repair_damage_persists(repair, finding))
-		status = qc_verify_mend(qlog_files(), finding, qlog_now(), &err);
+		status = qc_verify_mend(qlog_files(), finding, repair_end_of(repair, finding->file), repair->verify.seq, qlog_now(), &err);
 	if (status != QC_OK && status != QC_INVALID)
 		qlog_report(ERROR, &err, "could not repair a log file");
 	repair_put_place(repair, finding, status == QC_OK ? "bytes kept beside, place mended" : "left as it is");
@@ -432,6 +438,9 @@ repair_run_steps(Repair *repair)
 	if (repair->seq != 0)
 		qlog_append_flush(repair->seq);
 	QLOG_STOP("repair-after-lost");
+
+	/* No entry says that a log has left its file, so even a checkpoint at the newest seq may be too old. */
+	(void) qlog_checkpoint_now(false);
 	repair_await_low_water(qlog_newest_seq());
 	QLOG_STOP("repair-after-floor");
 	repair_mend_places(repair);
@@ -450,6 +459,7 @@ qlog_repair(PG_FUNCTION_ARGS)
 	Repair		repair = {.result = (ReturnSetInfo *) fcinfo->resultinfo};
 	bool		damaged;
 	bool		is_refilled;
+	bool		has_left_file;
 
 	qlog_admin_check(fcinfo, QLOG_SUPERUSERS);
 	repair.dry_run = PG_ARGISNULL(ARG_DRY_RUN) || PG_GETARG_BOOL(ARG_DRY_RUN);
@@ -472,9 +482,10 @@ qlog_repair(PG_FUNCTION_ARGS)
 	damaged = repair_queue_is_damaged(repair.queue.id);
 	repair_verify_queue(&repair);
 	is_refilled = (repair.verify.nfindings > 0 || repair.verify.nmissing > 0) && repair_from_wal(&repair);
-	if (!repair.dry_run)
-		qlog_log_restore_room(repair.queue.log);
-	if (!repair.dry_run && (damaged || repair.verify.nfindings > 0 || repair.verify.nmissing > 0))
+	has_left_file = !repair.dry_run && qlog_log_restore_room(repair.queue.log);
+
+	/* The checkpoint and its snapshots still expect a file that the log has left, even if no message was in it. */
+	if (!repair.dry_run && (damaged || has_left_file || repair.verify.nfindings > 0 || repair.verify.nmissing > 0))
 		repair_run_steps(&repair);
 	else
 	{

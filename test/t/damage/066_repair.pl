@@ -286,7 +286,7 @@ foreach my $how ('kill9_everything', 'stop')
 is($late->sql(q{select count(*) from queue_pop('f', 10)}), '4', 'above the mark: the other queue has all of it');
 $late->stop;
 
-# Closed files that end too early: nothing tells what to put where the rest stood. A dry run says the same as what is done then.
+# Closed files that end too early lose their remains. A dry run says the same as what is done then.
 my $cut = QlogNode->started('cut', conf => [ "qlog.segment_size = '1MB'", 'qlog.compression_level = 0', "qlog.reclaim_naptime = '1h'" ]);
 $cut->sql(q{select queue_create('c')});
 $cut->sql(q{select queue_push('c', to_json(i || repeat('c', 3000))::text) from generate_series(1, 300) i}) foreach 1 .. 4;
@@ -301,10 +301,11 @@ foreach my $where ([ 2, 50000 ], [ 3, 10 ])
 	my $would = $cut->sql(q{select * from qlog_repair('c')});
 	my $was = $cut->sql(q{select * from qlog_repair('c', false)});
 
-	like($would, qr/would be left as it is/, "cut to $size bytes: dry run");
+	like($would, qr/the place mended/, "cut to $size bytes: dry run");
 	$would =~ s/cannot be read: would be given up/could not be read: given up/g;
-	$would =~ s/would be left/left/g;
+	$would =~ s/bytes would be kept beside, the place/bytes kept beside, place/g;
 	is($was, $would, "cut to $size bytes: as it is done");
+	is($cut->sql(q{select count(*) from qlog_verify('c')}), 0, "cut to $size bytes: no finding stays");
 }
 $cut->stop;
 done_testing();

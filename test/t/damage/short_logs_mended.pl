@@ -198,8 +198,7 @@ fill_new_queue();
 crash_with(sub { unlink map { file($_) } 1 .. 4 });
 is($node->sqlstate('select count(*) from qlog_messages'), 'XX001', 'a log without files refuses the start');
 $node->sql('select from qlog_repair(NULL, false)');
-note($node->sql('select * from qlog_verify() where queue is null'));
-is($node->sql('select distinct queue from qlog_verify() where queue is not null'), $queue, 'qlog_verify then names the queue that is out of service');
+is($node->sql('select distinct queue from qlog_verify()'), $queue, 'qlog_verify then names the queue that is out of service');
 $node->sql("select from qlog_repair('$queue', false)");
 is(shown(), $all, 'its repair restores what the WAL has');
 
