@@ -229,11 +229,12 @@ stream_add_queues(QlogStream *stream)
 
 		/* The definition is no secret: everybody may read qlog_dumped_queues. */
 		qlog_write_queue_row(&stream->rows, name, &described->queue, described->groups, described->definitions, described->last_number);
-
-		/* Dedup ids alone fail no dump for want of a privilege. */
-		if (search->missing == 0 && !search->is_damaged && (search->dedup_since == 0 || !qlog_scope_may_read(&described->queue, name)))
+		if (search->missing == 0 && !search->is_damaged && search->dedup_since == 0)
 			continue;
-		if (!qlog_scope_may_read(&described->queue, name))
+
+		/* Only the log shows whether a dedup id still counts, so that is searched in any case. */
+		search->is_forbidden = !qlog_scope_may_read(&described->queue, name);
+		if (search->is_forbidden && (search->missing != 0 || search->is_damaged))
 			qlog_gap_raise(name.text, QLOG_GAP_PRIVILEGE, qlog_gap_text(QLOG_GAP_PRIVILEGE)->detail);
 		search->name.text = MemoryContextStrdup(GetMemoryChunkContext(stream), name.text);
 		search->keeps_leases = stream->is_for_pgmq;
@@ -346,9 +347,13 @@ stream_judge_record(QlogStream *stream)
 static void
 stream_write_record(QlogStream *stream)
 {
+	int			nwaiting = stream->rows.nwaiting;
 	QcError		err;
 	QcStatus	status = qlog_unfinished_write(stream->search, &stream->copy.scan.record, stream->facts, &stream->rows, &err);
 
+	/* Nothing of the batch is returned after an error. */
+	if (stream->search->is_forbidden && stream->rows.nwaiting > nwaiting)
+		qlog_gap_raise(stream->search->name.text, QLOG_GAP_PRIVILEGE, "The dumping role may not read the dedup ids of its finished messages.");
 	if (status == QC_OK)
 		stream->facts = NULL;
 	else if (status != QC_RETRY)

@@ -3,7 +3,7 @@
  *		Making the rows of qlog_dumped_work, and restoring them (tasks_dump.h).
  *
  * A row is an array of texts: the name of a table, and then the name and the value of each column that is not NULL.
- * If schedules are left out, a row like {"omitted 3"} says so, because pg_dump hides warnings.
+ * Dumps of earlier releases may lack schedules, and say so in a row like {"omitted 3"}.
  */
 #include "postgres.h"
 
@@ -104,7 +104,21 @@ tasks_append(ArrayBuildState *texts, const char *string)
 	return accumArrayResult(texts, CStringGetTextDatum(string), false, TEXTOID, CurrentMemoryContext);
 }
 
-/* Warn, during a dump or its restore, that the dumping role was not allowed to read n schedules. */
+/* Fail the dump, because the current role may not read this schedule. */
+static _Noreturn void
+tasks_refuse_schedule(TupleTableSlot *row)
+{
+	bool		null;
+
+	ereport(ERROR,
+			(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+			 errmsg("permission denied to dump the schedules of queue \"%s\"", TextDatumGetCString(slot_getattr(row, 1, &null))),
+			 errdetail("A role can dump its own schedules, and those of queues that it owns or may pop."),
+			 errhint("The queue's owner can give the role the privilege pop with queue_grant(), or a superuser can make it a member of pg_read_all_data. "
+					 "To dump without any handlers and schedules, add --exclude-table-data='*.qlog_dumped_work'.")));
+}
+
+/* Warn, during a restore, that the dumping role was not allowed to read n schedules. */
 static void
 tasks_warn_of_omitted(unsigned long n)
 {
@@ -115,9 +129,9 @@ tasks_warn_of_omitted(unsigned long n)
 }
 
 /*
- * Append the address of each row of the table that the current role may dump. An address has the
- * form "table:block:offset", with the index in tables[] and the row's TID, and is valid for as
- * long as the dump's snapshot. If N rows are left out, warn, and append "omitted N".
+ * Append the address of each row of the table, all of which the current role must be allowed to dump.
+ * An address has the form "table:block:offset", with the index in tables[] and the row's TID, and is
+ * valid for as long as the dump's snapshot.
  */
 static void
 tasks_list_places(ArrayBuildState *places, const TaskTable *table)
@@ -125,29 +139,20 @@ tasks_list_places(ArrayBuildState *places, const TaskTable *table)
 	Relation	relation = table_open(qlog_extension_relation(table->name), AccessShareLock);
 	TableScanDesc scan = table_beginscan(relation, GetActiveSnapshot(), 0, NULL QLOG_SINCE_19(0));
 	TupleTableSlot *row = table_slot_create(relation, NULL);
-	unsigned long hidden = 0;
 
 	while (table_scan_getnextslot(scan, ForwardScanDirection, row))
 	{
-		CHECK_FOR_INTERRUPTS();
-		if (tasks_may_dump(table, row))
-		{
-			BlockNumber block = ItemPointerGetBlockNumber(&row->tts_tid);
-			OffsetNumber offset = ItemPointerGetOffsetNumber(&row->tts_tid);
+		BlockNumber block = ItemPointerGetBlockNumber(&row->tts_tid);
+		OffsetNumber offset = ItemPointerGetOffsetNumber(&row->tts_tid);
 
-			tasks_append(places, psprintf("%d:%u:%u", (int) (table - tables), block, offset));
-		}
-		else
-			hidden++;
+		CHECK_FOR_INTERRUPTS();
+		if (!tasks_may_dump(table, row))
+			tasks_refuse_schedule(row);
+		tasks_append(places, psprintf("%d:%u:%u", (int) (table - tables), block, offset));
 	}
 	ExecDropSingleTupleTableSlot(row);
 	table_endscan(scan);
 	table_close(relation, NoLock);
-	if (hidden > 0)
-	{
-		tasks_warn_of_omitted(hidden);
-		tasks_append(places, psprintf(OMITTED " %lu", hidden));
-	}
 }
 
 /*
@@ -187,8 +192,8 @@ tasks_list_fields(ArrayBuildState *fields, const TaskTable *table, ItemPointer p
  * this hook shows: a text array with the answer.
  *
  * The request "{}" lists the addresses of all rows (see tasks_list_places). The dump then sends
- * each element of that list as a request. An address yields the fields of its row, and "omitted N"
- * yields itself. A malformed request yields an empty array.
+ * each element of that list as a request. An address yields the fields of its row. A malformed
+ * request yields an empty array.
  */
 static const char *
 tasks_show(void)
@@ -206,8 +211,6 @@ tasks_show(void)
 		for (size_t i = 0; i < lengthof(tables); i++)
 			tasks_list_places(answer, &tables[i]);
 	}
-	else if (strncmp(request, OMITTED " ", strlen(OMITTED " ")) == 0)
-		tasks_append(answer, request);
 	else if (sscanf(request, "%u:%u:%hu", &table, &block, &offset) == 3 && table < lengthof(tables))
 	{
 		ItemPointerSet(&place, block, offset);

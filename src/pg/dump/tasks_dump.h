@@ -3,7 +3,7 @@
  *		Handlers and schedules in dumps.
  *
  * pg_dump fails on a table that its role may not read, and the payloads of schedules are not for every role. So it
- * dumps the empty table qlog_dumped_work, whose condition adds the rows that the role may see, and whose trigger
+ * dumps the empty table qlog_dumped_work, whose condition adds the rows if the role may see them all, and whose trigger
  * stores restored rows as copies.
  *
  * That condition cannot call a function of qlog: the extension may move to another schema, and a role that may call

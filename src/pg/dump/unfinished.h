@@ -25,6 +25,7 @@ typedef struct QlogUnfinished
 	uint64		log;
 	QlogName	name;
 	bool		is_damaged;
+	bool		is_forbidden;	/* the role may not read the queue, so any row fails the dump */
 	bool		keeps_leases;	/* a leased message stays hidden until its lease ends, as in pgmq */
 	int64		dedup_since;	/* finished messages from this time on hold their dedup ids, or 0 */
 	int64		missing;		/* it is 0 once all are found */

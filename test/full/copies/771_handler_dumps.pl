@@ -76,10 +76,8 @@ is(held_of($node, 'custom'), "bob's/ copy, bob's/his copy", 'only what is its ow
 
 # ---- Who may dump what
 
-my ($own, $warnings) = dumped('-U', 'alice', '--verbose');
-like($warnings, qr/WARNING:  the dump lacks 1 schedule\n/, 'the owner of the database can dump, and learns what is missing');
-like(restore('partial', $own), qr/WARNING:  the dump lacks 1 schedule\n/, 'as does whoever restores it');
-ok($own =~ /secret/ && $own !~ /\\"bob/ && $plain =~ /\\"bob/, 'which is the payload of a queue that it may not read');
+$node->command_fails_like([qw(pg_dump -U alice app)], qr/permission denied to dump the schedules of queue "bob's"/,
+	'the owner of the database cannot dump the schedule of a queue that it may not read');
 is($node->safe_psql('app', q{set role "Bob B"; select count(*) filter (where row like '%secret%'), count(*) filter (where row like '%his%') from
 	(select set_config('qlog.dumped_work', t || ':' || b || ':' || o, true) from generate_series(0, 2) t, generate_series(0, 1) b, generate_series(0, 20) o) r (row)}),
 	'0|1', 'asking for every place shows no more');

@@ -96,10 +96,6 @@ $reader->close;
 my %seen = map { $_->[10] => 1 } grep { $_->[0] eq 'dedup_id' } @fetched;
 is(keys(%seen) . ' ' . ($seen{later} // 0), '3000 0', 'a change during the read costs no dedup id, and adds none');
 
-$node->sql('create role stranger login');
-my $foreign = run_tool($node, qw(pg_dump -U stranger idle));
-is_deeply([ $foreign->{status}, map { $_->{kind} } rows_of($foreign->{output}) ], [qw(0 begin queue end)], 'a role that may not read the queue dumps it without its ids');
-
 my @rows = rows_of(dump_of('idle'));
 $node->safe_psql(new_database($node, 'busy'), q{select queue_push('pay', '1')});
 like(restore('busy', copy_of(@rows)), qr/\A[^\n]*WARNING: .*dedup ids of queue "pay".*\nDETAIL: .*unfinished messages[^\n]*\n\z/,
