@@ -86,5 +86,26 @@ is(finding('members', 2), $flow, 'and after a restart');
 $node->sql(q{update qlog_messages set state = 'dead' where queue = 'members' and payload::text = '1'});
 is(finding('members', 2), '', 'the other job is not');
 
+# Lets the first job of a queue snooze so many times, and skips its sleeps but the last.
+sub snooze
+{
+	my ($queue, $times) = @_;
+
+	return $node->sql(qq{update qlog_messages set visible_at = now() where queue = '$queue' and state = 'delayed';
+		select queue_release(lease_id, delay => '1 h') from queue_pop('$queue', wait => '1 min');} x $times);
+}
+
+$node->sql(q{
+	select queue_push(q, '1', 'k') from unnest('{poller,poller,lone_poller}'::text[]) q;
+	select flow_push_batch(flow_open('after', '1'), 'polling_member', array['1']);
+	select pg_sleep(1)});
+snooze($_, 8) foreach qw(poller lone_poller polling_member);
+is(finding('poller', 25), '', 'a job that has come back from seven snoozes is no finding');
+snooze($_, 1) foreach qw(poller lone_poller polling_member);
+is_deeply([ map { findings($_) } qw(poller polling_member lone_poller) ],
+	[ (map { [ '', (s/failing/snoozing/r) x 2 ] } $key, $flow), [ '', '', '' ] ], 'after eight it is named, but only while its key or its flow waits');
+$node->sql($node->sql(q{select hint from qlog_health(behind => '0') where queue = 'poller' and finding = 'keeps_failing'}) =~ s/.*(?=UPDATE)//r);
+is($node->sql(q{select count(*) from queue_pop('poller')}), 1, 'the hint lets the key go on');
+
 $node->stop;
 done_testing();
