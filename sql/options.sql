@@ -66,3 +66,8 @@ SELECT queue_set('typed', 'rate_limit', '100/min');
 SELECT queue_set('typed', 'rate_period', 'minute');
 SELECT options FROM qlog_queues WHERE queue = 'typed';
 SELECT queue_drop('typed');
+
+-- Zero needs no unit.
+SELECT queue_create('zero', '{"retry_delay": 0}');
+SELECT options->>'retry_delay' AS retry_delay FROM qlog_queues WHERE queue = 'zero';
+SELECT queue_drop('zero');
