@@ -34,7 +34,7 @@ is(groups_of('new'), ':2 kept:2', 'it survives a crash');
 
 $node->sql(q{select queue_push('replaced', '1')});
 $node->sql(q{begin; select queue_drop('replaced');} . set_handler('replaced', 'again') . 'commit');
-is(groups_of('replaced'), ':0 again:0', 'a handler whose queue replaces a dropped one gets its group too');
+is(groups_of('replaced'), 'again:0', 'a handler whose queue replaces a dropped one gets its group too');
 
 is($node->sqlstate(q{begin; set local qlog.auto_create = off; select queue_create('closed');} . set_handler('closed', 'g')),
 	'42704', 'a role that may not create the group gets an error');
