@@ -80,7 +80,6 @@ qc_withhold(QcState *st, QcWithheld *message, int64_t until, int64_t monotonic)
 	}
 	timer->withholds = 1;
 	flight->given_back_by = message->lease;
-	message->due = flight->due;
 	return true;
 }
 
@@ -115,13 +114,7 @@ qc_withhold_end(QcState *st, const QcWithheld *message)
 		return;
 	timer = QC_AT(st, QcTimer, flight->timer);
 	timer->withholds = 0;
-	if (flight->due == QC_NEVER)
-		return;
-
-	/* A reschedule has given it another time. */
-	if (flight->due != message->due)
-		own_time = flight->due > st->last_created_at ? flight->due - st->wall_offset : 0;
-	if (own_time <= 0)
+	if (message->own_tick == 0)
 	{
 		qc_timer_disarm(st, &flight->timer);
 		qc_flight_due(st, flight);
