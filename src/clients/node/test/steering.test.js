@@ -20,7 +20,7 @@ async function openFlowAndCommit(queue) {
   await client.connect();
   try {
     await client.query('BEGIN');
-    await qlog.flowOpen(client, queue, 0);
+    await qlog.flowOpen(client, queue, 3);
     await client.query('COMMIT');
   } finally {
     await client.end();
