@@ -11,7 +11,7 @@ use Test::More;
 my $dir = tempdir(CLEANUP => 1);
 my $cc = $ENV{CC} || 'gcc';
 my $pg_config = $ENV{PG_CONFIG} || 'pg_config';
-delete @ENV{qw(CC MAKEFLAGS MAKELEVEL MFLAGS)};
+delete @ENV{qw(CC DEBUG MAKEFLAGS MAKELEVEL MFLAGS)};
 
 system("tar -c --exclude=node_modules Makefile qlog.control sql src test/lib test/sim | tar -x -C '$dir'") == 0 or die 'could not copy the tree';
 

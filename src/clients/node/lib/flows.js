@@ -26,8 +26,8 @@ const FIND_FLOW_SET = `
   SELECT proname FROM pg_catalog.pg_proc JOIN pg_catalog.pg_extension ON extnamespace = pronamespace
   WHERE extname = 'qlog_jobs' AND proname = 'flow_set'`;
 
-// A driver may look idle before it sends its BEGIN. So the server tells whether two statements share
-// their transaction.
+// A driver may look idle before it sends its BEGIN. So the server tells whether two statements
+// share their transaction.
 const TRANSACTION = 'pg_catalog.pg_current_xact_id()::text';
 const STATUS = `
   SELECT state, stopped_by, follow_up_id::text FROM qlog_jobs.job_flows
