@@ -5,7 +5,7 @@ SELECT queue_create('events', '{"consumed_retention": "30 days"}'), queue_subscr
 	queue_unsubscribe('events', '');
 CREATE PROCEDURE pg_temp.replay(INOUT payloads text DEFAULT NULL) LANGUAGE plpgsql AS $$
 BEGIN
-	PERFORM queue_seek('events', 'search', to_time => '-infinity');
+	PERFORM queue_seek('events', 'search', to_time => '-infinity', force => true);
 	COMMIT;
 	SELECT string_agg(payload::text, ' ') INTO payloads FROM queue_pop('events', 100, 'search', auto_ack => true);
 END $$;

@@ -5,3 +5,31 @@
 ---- A worker can see how many leases of a job have expired in a row
 
 ALTER FOREIGN TABLE qlog_messages ADD COLUMN expired_leases int;
+
+
+---- A purge takes what was there at its call, and a seek back removes no job without force
+
+COMMENT ON FUNCTION queue_purge(text, text) IS
+'Removes at COMMIT the messages of a queue or of one partition that were ready or
+  retrying at the call, for all consumer groups.
+Leased, delayed and uncommitted messages stay, and so do dead letters.
+Returns the number of messages to be removed, counted in the consumer group that has the
+  most of them.
+Errors: 42704, 42501 (no privilege manage), 22004, 42602, 42622, 53200, 25006.';
+
+COMMENT ON FUNCTION queue_seek(text, text, text, bigint, timestamptz, boolean) IS
+'Moves a consumer group to a position, a time or the end, at COMMIT.
+The group''s leases in the affected partitions end, and the messages from the target
+  onward are delivered again with their attempts reset.
+Errors: 22023 (not exactly one target, or a negative position), 42704 (no such queue,
+  group or partition), 42501 (no privilege manage), 55000 (a seek back would remove or
+  repeat a job), 22004, 42602, 42622, 53200, XX001, 25006.';
+
+-- An argument without a default cannot come last. With force in the place of the partition, the other arguments keep
+-- their places and types, so a call whose arguments have no types still finds the form above.
+CREATE FUNCTION queue_seek(queue text, consumer_group text, force boolean, to_position bigint DEFAULT NULL, to_time timestamptz DEFAULT NULL,
+                           to_end boolean DEFAULT false, partition text DEFAULT pg_catalog.current_setting('qlog.omitted')) RETURNS void
+AS 'MODULE_PATHNAME', 'queue_seek_3_0' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_seek(text, text, boolean, bigint, timestamptz, boolean, text) IS
+'Overload: with force, seeks back even if that removes or repeats a job.
+It needs the privilege EXECUTE on the form without force too.';

@@ -87,7 +87,7 @@ ROLLBACK TO s;
 COMMIT;
 SELECT * FROM take('g');
 
--- Several in one transaction, in the order of the calls; pushes of its own come before them.
+-- Several in one transaction, in the order of the calls; a later push of its own is not skipped.
 BEGIN;
 SELECT queue_seek('seek', 'g', to_position => 0), queue_seek('seek', 'g', 'p0', to_end => true), queue_seek('seek', 'g', 'p1', to_position => 3);
 SELECT queue_push('seek', '15', 'p0') IS NOT NULL AS pushed;

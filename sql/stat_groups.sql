@@ -43,9 +43,9 @@ ROLLBACK;
 SELECT sum(lag) FROM qlog_stat_consumer_groups WHERE queue = 'stat groups';
 
 -- Seeking moves the lag, at once for a partition; a purge moves the first position.
-SELECT queue_seek('stat groups', 'all', 'a', to_position => 1);
+SELECT queue_seek('stat groups', 'all', partition => 'a', to_position => 1, force => true);
 SELECT * FROM lags WHERE consumer_group = 'all';
-SELECT queue_seek('stat groups', 'all', to_position => 0);
+SELECT queue_seek('stat groups', 'all', to_position => 0, force => true);
 SELECT * FROM lags WHERE consumer_group = 'all';
 SELECT * FROM parts;
 SELECT queue_purge('stat groups', 'a');

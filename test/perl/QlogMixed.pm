@@ -113,7 +113,7 @@ sub _busy
 	my @rare = (
 		"select queue_redrive('busy')", "select queue_purge_dead('busy')", "select queue_purge('busy')",
 		"select queue_subscribe('busy', 'second', '" . _any('oldest', 'new') . "')", "select queue_unsubscribe('busy', 'second', force => true)",
-		"select queue_seek('busy', '$group', to_time => now() - interval '1 s')", "select queue_cancel_delayed('busy')",
+		"select queue_seek('busy', '$group', to_time => now() - interval '1 s', force => true)", "select queue_cancel_delayed('busy')",
 		"select queue_set('busy', 'retry_limit', '" . _any(1, 2) . "')");
 
 	# Another client's seek may end the lease at any time. An ack beside a row must then fail.

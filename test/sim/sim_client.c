@@ -105,7 +105,7 @@ stage_change(SimWork *work)
 	SimChanging *changing = &work->changing;
 	QcWriter	writer;
 
-	if (!sim_change_begin(work->p, work->txn, changing))
+	if (!sim_change_begin(work->p, work->txn, work->xid, changing))
 		return;
 	sim_stage_effect(work, changing->kind, &changing->effect, changing->nitems,
 					 qc_effect_size(changing->kind, &changing->effect, changing->nitems), &writer);
@@ -567,7 +567,7 @@ finish(SimWork *work)
 	sim_oracle_committing(w->oracle, work->txn);
 	if (work->planned && work->joint)
 		sim_append_in_wal(work->p, &work->plan);
-	if (sim_chance(w, w->config.rollback / 2))
+	if (!sim_change_log_exempt(work->p, &work->changing, &work->plan) || sim_chance(w, w->config.rollback / 2))
 		rollback(work);
 	else
 		commit(work);

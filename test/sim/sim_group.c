@@ -3,7 +3,7 @@
  *		Clients of a simulated server change consumer groups and purge; pops look at partitions that their group has not looked
  *		at.
  *
- * The steps of src/pg/subscribe/group.c, pg/subscribe/group_alter.c, pg/sql/purge.c and pg/group/group.c.
+ * The steps of src/pg/subscribe/group.c, pg/subscribe/group_alter.c, pg/sql/purge.c, pg/xact/calls.c and pg/group/group.c.
  */
 #include "sim_server.h"
 
@@ -11,10 +11,12 @@
 #include "core/delivery/group.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/standing.h"
+#include "core/state/call.h"
 #include "core/state/group_definition.h"
 #include "core/state/range.h"
 
 #define POSITION_MAX 30
+#define EXEMPT_SLICE 2			/* exemptions in one entry */
 
 /* ---- choosing a change ---- */
 
@@ -193,8 +195,107 @@ choose_purge(SimProc *p, const QcQueue *queue, SimChanging *changing)
 	changing->effect.purge.partition = queue->default_partition_id;
 }
 
+/* Is something being pushed to the partition, or is a message leased or postponed? */
+static bool
+is_busy(const QcState *st, const QcPartition *partition)
+{
+	bool		busy = partition->pending.head != 0;
+
+	for (const QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL; cursor = QC_AT(st, QcCursor, cursor->next))
+		busy |= cursor->nleased > 0 || cursor->untried;
+	return busy;
+}
+
+/* Most purges, and seeks to the end of all partitions, get a call. The others are logged as by pgmq and by earlier releases. */
+static void
+open_call(SimProc *p, const QcQueue *queue, uint64_t xid, SimChanging *changing)
+{
+	QcState    *st = p->server->st;
+	QcCall		model = {.queue = queue->id, .at = p->world->now, .seq = st->seq, .xid = xid};
+
+	if (changing->kind == QC_EFFECT_PURGE)
+		model.partition = changing->effect.purge.partition;
+	else if (changing->kind == QC_EFFECT_SEEK && changing->effect.seek.mode == QC_SEEK_GROUP && changing->change.start == SIM_FROM_NEW)
+	{
+		model.kind = QC_CALL_SEEK;
+		model.group = (uint32_t) changing->effect.seek.group;
+	}
+	else
+		return;
+	if (sim_chance(p->world, 20) || (changing->call = qc_call_open(st, model)) == NULL)
+		return;
+	if (changing->kind == QC_EFFECT_PURGE)
+	{
+		changing->effect.purge.called_at = changing->call->at;
+		changing->effect.purge.called_after = model.seq;
+	}
+	else
+		changing->effect.seek.start_at = changing->call->at;
+	changing->change.called = ++p->world->oracle->clock;
+	p->world->oracle->clock++;
+	for (uint32_t number = 0; number < p->world->config.partitions; number++)
+	{
+		QcStr		name = sim_partition_name(number);
+		const QcPartition *partition = qc_partition_by_name(st, queue, (const char *) name.bytes, name.len);
+
+		changing->change.was_busy[number] = partition != NULL && is_busy(st, partition);
+	}
+}
+
+/* Log a slice of the call's exemptions, and return false if that fails. */
+static bool
+log_exempt_slice(SimProc *p, QcCall *call)
+{
+	QcExempt	exempt = {.queue = call->queue, .partition = call->partition, .called_at = call->at};
+	QcExemptItem *items = sim_arena_take(&p->arena, EXEMPT_SLICE * sizeof(QcExemptItem));
+	QcSmallPlan *small = sim_arena_take(&p->arena, sizeof(QcSmallPlan));
+	size_t		size = qc_effect_size(QC_EFFECT_EXEMPT, &exempt, EXEMPT_SLICE);
+	uint32_t	n = 0;
+	QcWriter	w;
+
+	for (QcExemption *exemption; n < EXEMPT_SLICE && (exemption = qc_exemption_seek(p->server->st, call, 0, 0, 0)) != NULL; n++)
+	{
+		items[n] = (QcExemptItem) {.partition = exemption->partition, .first = exemption->first, .count = exemption->count, .group = exemption->group};
+		qc_exemption_free(p->server->st, call, exemption);
+	}
+	qc_plan_small(small, sim_arena_take(&p->arena, QC_SMALL_BUFFER(size)), size);
+	qc_plan_small_uses(small, &items[0].partition, n, sizeof(items[0]));
+	w = qc_plan_small_writer(small);
+	qc_effect_put(&w, QC_EFFECT_EXEMPT, &exempt, n);
+	for (uint32_t i = 0; i < n; i++)
+		qc_effect_put_item(&w, QC_EFFECT_EXEMPT, &items[i]);
+	qc_plan_small_done(small, &w, 1);
+	if (!sim_submit(p, small, NULL, NULL, NULL))
+		return false;
+	if (call->exemptions == 0)
+		sim_flush(p, small->plan.seq);
+	return true;
+}
+
 bool
-sim_change_begin(SimProc *p, uint32_t txn, SimChanging *changing)
+sim_change_log_exempt(SimProc *p, SimChanging *changing, const QcPlan *plan)
+{
+	QcState    *st = p->server->st;
+	QcCall	   *call = changing->call;
+
+	if (call == NULL)
+		return true;
+	qc_calls_exempt_unsettled(st, call->xid);
+
+	/* A client pushes after its change. */
+	for (QcRef ref = QC_AT(st, QcUnsettled, plan->unsettled)->pendings; ref != 0 && call->kind == QC_CALL_SEEK; ref = QC_AT(st, QcPending, ref)->of_unsettled)
+		qc_calls_exempt_settled(st, QC_AT(st, QcPartition, QC_AT(st, QcPending, ref)->partition), QC_AT(st, QcPending, ref)->first, call->xid);
+	call->is_complete = true;
+	while (call->exemptions != 0 && !call->has_overflowed)
+	{
+		if (!log_exempt_slice(p, call))
+			return false;
+	}
+	return !call->has_overflowed;
+}
+
+bool
+sim_change_begin(SimProc *p, uint32_t txn, uint64_t xid, SimChanging *changing)
 {
 	SimServer  *server = p->server;
 	SimWorld   *w = p->world;
@@ -223,6 +324,7 @@ sim_change_begin(SimProc *p, uint32_t txn, SimChanging *changing)
 		server->group_locks[name][changing->change.group] = p;
 		choose_group(p, queue, changing);
 	}
+	open_call(p, queue, xid, changing);
 	changing->staged = true;
 	changing->number = sim_oracle_change(w->oracle, &changing->change);
 	server->holders[name]++;
@@ -234,6 +336,9 @@ sim_change_end(SimProc *p, SimChanging *changing)
 {
 	if (!changing->staged)
 		return;
+	if (changing->call != NULL)
+		qc_call_end(p->server->st, changing->call);
+	(void) qc_purge_sweep(p->server->st, UINT32_MAX);
 	p->server->holders[changing->name]--;
 	if (changing->locked)
 		p->server->group_locks[changing->name][changing->change.group] = NULL;
@@ -256,7 +361,7 @@ sim_group_definition(const QcState *st, const QcGroup *group)
 
 /* Where the group begins in a partition: the first message that was pushed at this time or later. */
 static bool
-find_position(SimProc *p, uint64_t id, int64_t time, uint64_t *position)
+find_position(SimProc *p, uint64_t id, int64_t time, uint64_t * position)
 {
 	QcState    *st = p->server->st;
 	QcPartition *partition = qc_partition_by_id(st, id);
@@ -289,7 +394,7 @@ find_position(SimProc *p, uint64_t id, int64_t time, uint64_t *position)
 
 /* Log where the group begins in these partitions. */
 static void
-log_found(SimProc *p, const QcSeek *seek, const QcSeekItem *items, uint32_t n)
+log_found(SimProc *p, const QcSeek * seek, const QcSeekItem * items, uint32_t n)
 {
 	size_t		size = qc_effect_size(QC_EFFECT_SEEK, seek, n);
 	QcSmallPlan *small = sim_arena_take(&p->arena, sizeof(QcSmallPlan));

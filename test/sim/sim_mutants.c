@@ -99,6 +99,7 @@ static const Mutant mutants[] = {
 	{"a rescue forgets the entries that only the logs have", QC_MUTANT_RESCUE_KEEPS_NOTHING, {"damage-sector-carried", "damage-sector"}},
 	{"the logs may end before the witness, whatever the WAL lacks", QC_MUTANT_LOST_END_TRUSTED, {"cluster-mend-local"}},
 	{"a short log needs no grant, whatever the WAL lacks", QC_MUTANT_SHORT_LOG_TRUSTED, {"cluster-mend"}},
+	{"a purge or a seek takes what is pushed after its call", QC_MUTANT_CALL_TAKES_LATER, {"life-groups", "sweep-groups"}},
 	{"a seek loses the definition of its group", QC_MUTANT_SEEK_UNDEFINES, {"life-groups"}},
 	{"a checkpoint forgets the definition of a group", QC_MUTANT_DEFINITION_UNSTORED, {"life-groups"}},
 	{"... on some server of a cluster", QC_MUTANT_DEFINITION_UNSTORED, {"cluster-sync"}},

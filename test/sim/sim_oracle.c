@@ -96,7 +96,7 @@ sim_trace(const SimOracle *o, const char *format,...)
 
 /* Room for one more item. */
 static void *
-grow(void *array, uint32_t *cap, uint32_t count, size_t size)
+grow(void *array, uint32_t * cap, uint32_t count, size_t size)
 {
 	if (count < *cap)
 		return array;
@@ -297,15 +297,15 @@ pushed_before(const SimOracle *o, const SimMessage *m, const SimChange *change)
 {
 	const SimTxn *t = &o->txns[m->txn];
 
-	return t->known != 0 && t->known < o->txns[change->txn].began;
+	return t->known != 0 && t->known < (change->called != 0 ? change->called : o->txns[change->txn].began) && !change->was_busy[m->partition];
 }
 
-/* ... or certainly after it took effect? */
+/* ... or certainly after it took effect, or after its call if that counts? */
 static bool
 pushed_after(const SimOracle *o, const SimMessage *m, const SimChange *change)
 {
 	const SimTxn *t = &o->txns[m->txn];
-	uint64_t	known = o->txns[change->txn].known;
+	uint64_t	known = change->called != 0 ? change->called : o->txns[change->txn].known;
 
 	return known != 0 && t->began > known;
 }
@@ -619,7 +619,7 @@ sim_oracle_pops(SimOracle *o)
 
 bool
 sim_oracle_popped(SimOracle *o, const SimSeen *seen, uint32_t n, uint64_t moment, int64_t now,
-				  uint32_t *out, uint32_t *lease)
+				  uint32_t * out, uint32_t * lease)
 {
 	uint64_t	told = o->clock++;
 
@@ -883,7 +883,7 @@ is_expected(const SimOracle *o, const SimMessage *m, uint32_t group)
 }
 
 void
-sim_oracle_expected(const SimOracle *o, uint8_t *expected)
+sim_oracle_expected(const SimOracle *o, uint8_t * expected)
 {
 	for (uint32_t i = 0; i < o->nmessages; i++)
 	{

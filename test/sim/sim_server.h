@@ -468,9 +468,13 @@ typedef struct SimChanging
 	}			effect;
 	QcSeekItem	item;
 	uint32_t	nitems;
+	struct QcCall *call;		/* open; NULL = it has none */
 } SimChanging;
 
-extern bool sim_change_begin(SimProc *p, uint32_t txn, SimChanging *changing);
+extern bool sim_change_begin(SimProc *p, uint32_t txn, uint64_t xid, SimChanging *changing);
+
+/* After the transaction's entry, log what is exempt from its call; false = it must roll back. */
+extern bool sim_change_log_exempt(SimProc *p, SimChanging *changing, const QcPlan *plan);
 extern void sim_change_end(SimProc *p, SimChanging *changing);
 
 /* The definition that the server has for a group, in the oracle's terms. */

@@ -76,7 +76,7 @@ check_group(SimServer *server, const QcGroup *group)
 		return sim_world_fail(server->world, "waiters of a group are miscounted");
 
 	/* Nobody need be woken for more messages than the group's limits allow. */
-	if (waits.any == 0 || qc_group_is_paused(st, group) || (places != 0 && group->nleased + waits.weight >= places))
+	if (waits.any == 0 || qc_group_is_paused(st, group) || group->is_sought || (places != 0 && group->nleased + waits.weight >= places))
 		return true;
 	if (group->allowance.throttled || (group->allowance.seen != 0 && waits.weight >= group->allowance.seen))
 		return true;

@@ -221,6 +221,13 @@ small cordon 2 "variant 2 is caught: the cordon stops a locker for whom the purg
 small cordon 3 "variant 3 is caught: a lock outside the scope lets a locker in"
 small cordon 4 "variant 4 is caught: the purge does not look again behind its cordon"
 
+small calls 0 "correct model"
+small calls 1 "variant 1 is caught: a push after the request is not exempt"
+small calls 2 "variant 2 is caught: a message that comes back after the request is not exempt"
+small calls 3 "variant 3 is caught: a checkpoint lacks the exemptions"
+small calls 4 "variant 4 is caught: a push that is unsettled at the request is not exempt"
+small calls 5 "variant 5 is caught: the exemptions are not synced before the commit record"
+
 small replace 0 "correct model"
 small replace 1 "variant 1 is caught: a replacer does not claim the dedup id"
 small replace 2 "variant 2 is caught: a pop takes a claimed twin"

@@ -118,6 +118,23 @@ test_release_without_batch(void)
 	CHECK(effect.u.release.messages == 3 && effect.u.release.batch == 0);
 }
 
+/* Up to 3.0, a purge had no call. */
+static void
+test_purge_without_call(void)
+{
+	static const uint8_t purge[44] = {20, 0, 1, 0, 36,[8] = 7,[16] = 8,[24] = 9,[32] = 1,[36] = 5};
+	QcReader	r;
+	QcEffect	effect;
+	QcPurgeItem item;
+
+	qc_reader_init(&r, purge, sizeof(purge));
+	CHECK_U64(qc_effect_get(&r, &effect, &err), QC_OK);
+	CHECK(effect.u.purge.queue == 7 && effect.u.purge.partition == 8 && effect.u.purge.entry == 9);
+	CHECK(effect.u.purge.called_at == 0 && effect.nitems == 1);
+	qc_effect_item(&effect, 0, &item);
+	CHECK_U64(item.seq, 5);
+}
+
 /* The record that ends epoch 2 and begins epoch 3 at seq 12. */
 static QcStashRecord
 old_epoch_record(uint8_t body[36], uint64_t lsn)
@@ -144,7 +161,7 @@ test_epoch_gets_its_entry(void)
 	QcEntry		entry;
 	QcEffect	effect = {0};
 	uint64_t	log = 0;
-	const uint8_t *part;
+	const		uint8_t *part;
 	uint32_t	size;
 
 	qc_legacy_epoch_carry(&stashed, carried);
@@ -333,6 +350,7 @@ main(void)
 	UNIT_RUN(test_nacks_after_conflicts);
 	UNIT_RUN(test_no_nack_has_two_readings);
 	UNIT_RUN(test_release_without_batch);
+	UNIT_RUN(test_purge_without_call);
 	UNIT_RUN(test_epoch_gets_its_entry);
 	UNIT_RUN(test_whose_record);
 	UNIT_RUN(test_stash_becomes_segment);

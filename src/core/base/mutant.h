@@ -21,6 +21,7 @@ typedef enum QcMutant
 	QC_MUTANT_ORDER_NOT_FLUSHED,	/* a seek returns before its decision is durable */
 	QC_MUTANT_ANSWER_AFTER_SEEK,	/* a delivery can still be acked after a seek */
 	QC_MUTANT_PURGE_UNDECIDED,	/* a purge removes undecided messages */
+	QC_MUTANT_CALL_TAKES_LATER, /* a purge or a seek takes what was pushed after its call */
 	QC_MUTANT_GROUP_FOLLOWS_LATE,	/* a push does not place the groups that begin with it */
 	QC_MUTANT_REMOVE_EARLY,		/* a log goes with its last queue, though a start needs it */
 	QC_MUTANT_RECLAIM_EARLY,	/* files go before the checkpoint that frees them is stored */

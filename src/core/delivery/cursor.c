@@ -63,7 +63,7 @@ cursor_drop_flight(QcState *st, QcCursor *cursor, QcFlight *flight)
 }
 
 bool
-qc_cursor_sweep(QcState *st, QcCursor *cursor, uint32_t *budget)
+qc_cursor_sweep(QcState *st, QcCursor *cursor, uint32_t * budget)
 {
 	qc_assert_exclusive(st);
 	qc_partition_touch(st, QC_AT(st, QcPartition, cursor->partition));
@@ -90,12 +90,12 @@ qc_cursor_free(QcState *st, QcCursor *cursor)
 }
 
 void
-qc_cursor_clear(QcState *st, QcCursor *cursor)
+qc_cursor_clear(QcState *st, QcCursor *cursor, uint64_t end)
 {
 	QcRef		ref;
 
 	qc_assert_exclusive(st);
-	while ((ref = cursor->flights.head) != 0)
+	while ((ref = cursor->flights.head) != 0 && QC_AT(st, QcFlight, ref)->position < end)
 	{
 		QcFlight   *flight = QC_AT(st, QcFlight, ref);
 		QcLease    *lease = QC_AT(st, QcLease, flight->lease);

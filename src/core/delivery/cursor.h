@@ -17,8 +17,8 @@ extern void qc_cursor_dead(QcState *st, QcCursor *cursor, uint64_t position);
  */
 extern QcRef qc_cursor_create(QcState *st, QcPartition *partition, QcGroup *group, bool credited);
 
-/* Free all flights, including leased ones. A lease that becomes empty stays until it expires. */
-extern void qc_cursor_clear(QcState *st, QcCursor *cursor);
+/* Free all flights below `end`, including leased ones. A lease that becomes empty stays until it expires. */
+extern void qc_cursor_clear(QcState *st, QcCursor *cursor, uint64_t end);
 
 /*
  * Finish positions [first, first + count), whichever lease holds them. Recovery needs this if the
@@ -37,7 +37,7 @@ extern void qc_cursor_void(QcState *st, QcCursor *cursor, uint64_t first, uint32
  * Free up to *budget flights of a cursor that goes away, and count them off; true if none is left.
  * Emptied leases end.
  */
-extern bool qc_cursor_sweep(QcState *st, QcCursor *cursor, uint32_t *budget);
+extern bool qc_cursor_sweep(QcState *st, QcCursor *cursor, uint32_t * budget);
 
 /* Free a cursor that qc_cursor_sweep has just found empty. */
 extern void qc_cursor_free(QcState *st, QcCursor *cursor);

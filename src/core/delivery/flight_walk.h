@@ -63,7 +63,7 @@ qc_flight_walk_next(const QcState *st, QcFlightWalk *walk)
 		walk->next = flight == NULL ? NULL : QC_AT(st, QcFlight, flight->of_cursor.next);
 		walk->partition = partition->id + (walk->next == NULL);
 		walk->position = walk->next == NULL ? 0 : walk->next->position;
-		if (flight != NULL && (!qc_partition_stale(st, partition) || qc_flight_outlives_purge(flight)))
+		if (flight != NULL && (!qc_partition_stale(st, partition) || qc_flight_outlives_purge(st, flight)))
 			return flight;
 	}
 	return NULL;

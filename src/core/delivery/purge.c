@@ -8,6 +8,7 @@
 
 #include "core/base/mutant.h"
 #include "core/delivery/dormant.h"
+#include "core/delivery/exempt.h"
 #include "core/delivery/flight.h"
 #include "core/delivery/ready.h"
 #include "core/state/log.h"
@@ -60,13 +61,16 @@ purge_count_pending(const QcState *st, const QcPartition *partition, const QcCur
 
 /*
  * Raise the partition's start to `bound`, free all flights that are neither leased nor postponed beyond `time`, and move the
- * cursors up. The caller has removed the partition from the groups' counts.
+ * cursors up. What is exempt from the call stays. The caller has removed the partition from the groups' counts.
  */
 static void
-purge_drop_below(QcState *st, QcPartition *partition, uint64_t bound, int64_t time)
+purge_drop_below(QcState *st, QcPartition *partition, uint64_t bound, int64_t time, const QcCall *call)
 {
+	uint64_t	exempt_from = qc_call_bound(st, call, partition->id);
+
 	qc_assert_exclusive(st);
 	qc_assert(bound <= partition->next);
+	bound = bound < exempt_from ? bound : exempt_from;
 	if (partition->start < bound)
 		partition->start = bound;
 	qc_range_trim(st, partition);
@@ -78,8 +82,10 @@ purge_drop_below(QcState *st, QcPartition *partition, uint64_t bound, int64_t ti
 		QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
 
 		group->purged_aside += purge_count_pending(st, partition, cursor, bound);
-		if (!cursor->sifted)
-			qc_cursor_drop_waiting(st, cursor, group->state == QC_GROUP_DEAD ? 0 : time);
+		if (!cursor->sifted && group->state == QC_GROUP_DEAD)
+			qc_cursor_drop_waiting(st, cursor, 0, NULL);
+		else if (!cursor->sifted)
+			qc_cursor_drop_waiting(st, cursor, time, call);
 		cursor->purging = cursor->sifted = 0;
 		if (cursor->fetch >= partition->start)
 			continue;
@@ -123,14 +129,53 @@ purge_count_rest(QcState *st, QcPartition *partition)
 		qc_cursor_refresh(st, QC_AT(st, QcCursor, ref));
 }
 
+/* Note the lags of the queue's live groups, in the order of their list. */
+static void
+purge_note_lags(const QcState *st, const QcQueue *queue, uint64_t lags[QC_GROUPS_MAX])
+{
+	uint32_t	n = 0;
+
+	for (const QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL && n < QC_GROUPS_MAX;
+		 group = QC_AT(st, QcGroup, group->next))
+	{
+		if (group->state == QC_GROUP_LIVE)
+			lags[n++] = qc_group_lag(group);
+	}
+}
+
+/* Add to QcGroup.purged_aside what each group has lost since those lags, or take off what it has got back. */
+static void
+purge_defer_count(QcState *st, const QcQueue *queue, const uint64_t lags[QC_GROUPS_MAX])
+{
+	uint32_t	n = 0;
+
+	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL && n < QC_GROUPS_MAX; group = QC_AT(st, QcGroup, group->next))
+	{
+		uint64_t	had;
+
+		if (group->state != QC_GROUP_LIVE)
+			continue;
+
+		/* A group that is newer than the purge gets messages that it has never lost. */
+		had = lags[n++] + group->purged_aside;
+		group->purged_aside = had > qc_group_lag(group) ? (uint32_t) (had - qc_group_lag(group)) : 0;
+		qc_dirty_group(st, group);
+	}
+}
+
 /* Bring a stale partition up to date with a purge that took everything below bound. */
 static void
 purge_catch_up(QcState *st, QcPartition *partition, uint64_t bound)
 {
-	const QcQueue *queue = QC_AT(st, QcQueue, partition->queue);
-	bool		keeps = false;
+	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
+	const QcCall *call = QC_AT(st, QcCall, queue->purge_call);
+	bool		exempts = qc_call_exempts_some(st, call, partition->id);
+	bool		keeps = exempts;
+	uint64_t	lags[QC_GROUPS_MAX];
 
 	qc_assert(qc_partition_stale(st, partition));
+	if (exempts)
+		purge_note_lags(st, queue, lags);
 	partition->purges = queue->purges;
 	for (QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL;
 		 cursor = QC_AT(st, QcCursor, cursor->next))
@@ -140,7 +185,8 @@ purge_catch_up(QcState *st, QcPartition *partition, uint64_t bound)
 		/* The dormant flights have stayed in the group's count, and are counted again below. */
 		if (queue->purge_time != 0 && cursor->untried && group->state != QC_GROUP_DEAD)
 		{
-			group->nwaiting -= cursor->sifted ? cursor->nwaiting : qc_dormant_count(st, cursor, queue->purge_time).dormant;
+			group->nwaiting -= cursor->sifted ? cursor->nwaiting - qc_exempt_count_waiting(st, call, cursor) :
+				qc_dormant_count(st, cursor, queue->purge_time).dormant;
 			keeps = true;
 		}
 
@@ -153,10 +199,13 @@ purge_catch_up(QcState *st, QcPartition *partition, uint64_t bound)
 		if (!cursor->throttled)
 			cursor->ready.prev = cursor->ready.next = 0;
 	}
-	purge_drop_below(st, partition, bound, queue->purge_time);
-	assert(partition->visible == 0);
+	purge_drop_below(st, partition, bound, queue->purge_time, exempts ? call : NULL);
+	assert(exempts || partition->visible == 0);
+	queue->visible += partition->visible;
 	if (keeps)
 		purge_count_rest(st, partition);
+	if (exempts && call->defers_count)
+		purge_defer_count(st, queue, lags);
 }
 
 void
@@ -398,20 +447,6 @@ purge_update_mixed(QcState *st, const QcGroup *group, int64_t time)
 	}
 }
 
-/* Note the lags of the queue's live groups before a purge, in the order of their list. */
-static void
-purge_note_lags(const QcState *st, const QcQueue *queue, uint64_t lags[QC_GROUPS_MAX])
-{
-	uint32_t	n = 0;
-
-	for (const QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL && n < QC_GROUPS_MAX;
-		 group = QC_AT(st, QcGroup, group->next))
-	{
-		if (group->state == QC_GROUP_LIVE)
-			lags[n++] = qc_group_lag(group);
-	}
-}
-
 /* After the purge, count the messages of the group that has lost most. */
 static void
 purge_count_removed(QcState *st, QcQueue *queue, const uint64_t lags[QC_GROUPS_MAX])
@@ -433,17 +468,66 @@ purge_count_removed(QcState *st, QcQueue *queue, const uint64_t lags[QC_GROUPS_M
 	qc_queue_count_removed(st, queue, QC_REMOVAL_PURGE, most);
 }
 
+/* Free up to `budget` exemptions of an ended call, and return the rest of the budget. */
+static uint32_t
+purge_sweep_call(QcState *st, QcCall *call, uint32_t budget)
+{
+	QcQueue    *queue = qc_queue_by_id(st, call->queue);
+	bool		is_last_purge = queue != NULL && queue->purge_call == QC_REF(st, call);
+	bool		has_more = true;
+
+	for (; has_more && budget > 0; budget--)
+	{
+		QcExemption *exemption = qc_exemption_seek(st, call, 0, 0, 0);
+		QcPartition *partition = is_last_purge && queue->state != QC_QUEUE_DEAD ? qc_partition_by_id(st, exemption->partition) : NULL;
+
+		if (partition != NULL)
+			qc_partition_touch(st, partition);
+		has_more = qc_exemption_next(st, call, exemption) != NULL;
+		qc_exemption_free(st, call, exemption);
+	}
+	if (is_last_purge && !has_more)
+	{
+		uint64_t	lags[QC_GROUPS_MAX] = {0};
+
+		queue->purge_call = 0;
+		purge_note_lags(st, queue, lags);
+		purge_count_removed(st, queue, lags);
+	}
+	return budget;
+}
+
+bool
+qc_purge_sweep(QcState *st, uint32_t budget)
+{
+	qc_assert_exclusive(st);
+	while (st->ended_calls != 0 && budget > 0)
+		budget = purge_sweep_call(st, QC_AT(st, QcCall, st->ended_calls), budget);
+	return st->ended_calls != 0;
+}
+
+/* A queue has the exemptions and the count of only one purge. Little is left here, because qc_order_ahead sweeps first. */
+static void
+purge_complete_last(QcState *st, const QcQueue *queue)
+{
+	if (queue->purge_call != 0)
+		(void) purge_sweep_call(st, QC_AT(st, QcCall, queue->purge_call), UINT32_MAX);
+}
+
 void
 qc_purge_queue(QcState *st, QcQueue *queue, QcPurgeKept kept)
 {
 	uint64_t	lags[QC_GROUPS_MAX] = {0};
 	bool		has_mixed = false;
+	bool		exempts = kept.call != NULL && kept.call->exemptions != 0;
 
 	qc_assert_exclusive(st);
+	purge_complete_last(st, queue);
 	purge_note_lags(st, queue, lags);
 	for (QcRef ref = queue->groups; ref != 0; ref = QC_AT(st, QcGroup, ref)->next)
 		has_mixed |= purge_judge_dormant(st, QC_AT(st, QcGroup, ref), kept.time);
-	queue->purge_time = has_mixed ? kept.time : 0;
+	queue->purge_time = has_mixed || exempts ? kept.time : 0;
+	queue->purge_call = exempts ? QC_REF(st, kept.call) : 0;
 	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL;
 		 group = QC_AT(st, QcGroup, group->next))
 	{
@@ -465,7 +549,18 @@ qc_purge_queue(QcState *st, QcQueue *queue, QcPurgeKept kept)
 		purge_take_unsettled(st, queue, kept);
 	for (QcRef ref = queue->groups; ref != 0 && has_mixed; ref = QC_AT(st, QcGroup, ref)->next)
 		purge_update_mixed(st, QC_AT(st, QcGroup, ref), kept.time);
-	purge_count_removed(st, queue, lags);
+	if (kept.call != NULL)
+		qc_call_end(st, kept.call);
+	if (!exempts)
+	{
+		purge_count_removed(st, queue, lags);
+		return;
+	}
+
+	/* The exempt messages are missing from the lags until their partitions are touched. */
+	kept.call->defers_count = true;
+	purge_defer_count(st, queue, lags);
+	(void) purge_sweep_call(st, kept.call, QC_WALK_SLICE);
 }
 
 void
@@ -475,12 +570,15 @@ qc_purge_partition(QcState *st, QcPartition *partition, QcPurgeKept kept)
 	uint64_t	lags[QC_GROUPS_MAX] = {0};
 
 	qc_assert_exclusive(st);
+	purge_complete_last(st, queue);
 	qc_partition_touch(st, partition);
 	purge_note_lags(st, queue, lags);
 	queue->visible -= partition->visible;
 	for (QcRef ref = queue->groups; ref != 0; ref = QC_AT(st, QcGroup, ref)->next)
 		purge_adjust_group(st, partition, QC_AT(st, QcGroup, ref), false);
-	purge_drop_below(st, partition, purge_first_kept(st, partition, kept, &(PurgeVerdicts) {0}), kept.time);
+	purge_drop_below(st, partition, purge_first_kept(st, partition, kept, &(PurgeVerdicts) {0}), kept.time, kept.call);
+	if (kept.call != NULL)
+		qc_call_end(st, kept.call);
 	queue->visible += partition->visible;
 	purge_count_rest(st, partition);
 	purge_count_removed(st, queue, lags);
@@ -601,7 +699,7 @@ purge_list_pendings(const QcState *st, const QcPartition *partition, QcWriter *w
 }
 
 void
-qc_purge_put(QcState *st, const QcQueue *queue, const QcPurge *purge, QcWriter *w)
+qc_purge_put(QcState *st, const QcQueue *queue, const QcPurge * purge, QcWriter *w)
 {
 	const QcUnsettled *request = qc_unsettled_by_seq(st, purge->entry);
 	const QcPartition *partition = purge->partition == 0 ? NULL : qc_resident_by_id(st, purge->partition);

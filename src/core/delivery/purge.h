@@ -13,13 +13,16 @@
  * The unsettled messages of a stale partition survive. If the purge takes some of those too, it
  * updates their partition at once. Its dormant flights survive too, and stay in the counts of their
  * groups (dormant.h). They are exactly those that are postponed beyond QcQueue.purge_time, which
- * is how a start finds them. The caller holds the state lock.
+ * is how a start finds them.
+ *
+ * What is exempt from the purge's call (core/state/call.h) survives as well. It is counted and offered again when its partition
+ * is touched, so qc_purge_sweep follows the decision at once. The caller holds the state lock.
  */
 #ifndef QC_DELIVERY_PURGE_H
 #define QC_DELIVERY_PURGE_H
 
 #include "core/format/effect.h"
-#include "core/state/state.h"
+#include "core/state/call.h"
 
 /*
  * A purge of a queue reaches its partitions lazily, and one hold may touch hundreds of them. So if
@@ -76,7 +79,13 @@ extern void qc_purge_sift(QcState *st, QcPartition *partition);
 static inline uint64_t
 qc_partition_start(const QcState *st, const QcPartition *partition)
 {
-	return qc_partition_stale(st, partition) && partition->start < partition->stable ? partition->stable : partition->start;
+	uint64_t	bound;
+
+	if (!qc_partition_stale(st, partition))
+		return partition->start;
+	bound = qc_call_bound(st, QC_AT(st, QcCall, QC_AT(st, QcQueue, partition->queue)->purge_call), partition->id);
+	bound = bound < partition->stable ? bound : partition->stable;
+	return bound > partition->start ? bound : partition->start;
 }
 
 /* Count the messages of [start, stable) from the ranges, without relying on `visible`. */
@@ -92,11 +101,18 @@ typedef struct QcPurgeKept
 	uint64_t	from;			/* without a list: the undecided joint entries from this seq on */
 	uint64_t	xid;			/* with a list: the purging transaction, or 0 if it is unknown */
 	int64_t		time;			/* messages that are postponed beyond it survive too; 0 = none */
+	QcCall	   *call;			/* so do its exemptions; the purge ends it. May be NULL */
 } QcPurgeKept;
 
 /* Purge a queue or a partition, stopping at the messages of the kept entries. */
 extern void qc_purge_queue(QcState *st, QcQueue *queue, QcPurgeKept kept);
 extern void qc_purge_partition(QcState *st, QcPartition *partition, QcPurgeKept kept);
+
+/*
+ * Free up to `budget` exemptions of ended calls, and bring the partitions up to date in which a purge has kept them.
+ * Returns true if more are left.
+ */
+extern bool qc_purge_sweep(QcState *st, uint32_t budget);
 
 /* Has a committed purge, whose decision is not logged yet, begun to free the partition's flights? */
 extern bool qc_purge_under_way(const QcState *st, const QcPartition *partition);
@@ -105,7 +121,7 @@ extern bool qc_purge_under_way(const QcState *st, const QcPartition *partition);
  * Encode the effect for a purge that happens now: it lists the joint entries with messages in the
  * queue that are not decided, at most two for each transaction that is committing.
  */
-extern void qc_purge_put(QcState *st, const QcQueue *queue, const QcPurge *purge, QcWriter *w);
+extern void qc_purge_put(QcState *st, const QcQueue *queue, const QcPurge * purge, QcWriter *w);
 
 /* Count the messages that a purge would now take from the group that would lose most. */
 extern uint64_t qc_purge_count_queue(QcState *st, const QcQueue *queue, int64_t now);

@@ -15,6 +15,7 @@
 #include "core/delivery/standing.h"
 #include "core/delivery/unseen.h"
 #include "core/delivery/volume.h"
+#include "core/state/call.h"
 #include "core/state/range.h"
 #include "core/state/steps.h"
 
@@ -131,6 +132,8 @@ qc_partition_advance(QcState *st, QcPending *settled)
 
 	qc_assert_exclusive(st);
 	qc_partition_touch(st, partition);
+	if (st->calls != 0)
+		qc_calls_exempt_settled(st, partition, settled->first, 0);
 	if (partition->side == QC_SIDE_DEAD)
 		qc_letters_settled(st, partition, settled);
 	visible_absorb_previous(st, partition, settled);

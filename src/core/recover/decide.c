@@ -13,13 +13,15 @@
  */
 #include "core/recover/recover_int.h"
 #include "core/base/search.h"
+#include "core/delivery/purge.h"
+#include "core/state/walk.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 /* Was this decision made in the server's history? */
 static bool
-decide_in_history(const QcRecovery *rc, const QcEffect *effect, const QcDecisionItem *item)
+decide_in_history(const QcRecovery *rc, const QcEffect *effect, const QcDecisionItem * item)
 {
 	const QcRecoverHooks *hooks = &rc->r->hooks;
 
@@ -177,6 +179,8 @@ qc_decisions_apply(QcRecovery *rc, uint64_t at, const QcEffect *effect)
 		if (unsettled->decided == 0)
 			qc_settle(st, unsettled, item.committed != 0, item.lsn, rc->r->monotonic);
 		qc_unsettled_forget(st, unsettled);
+		while (qc_purge_sweep(st, rc->folding ? QC_WALK_SLICE : UINT32_MAX))
+			qc_recover_pause(rc);
 		if (rc->folding && i + 1 < effect->nitems)
 			qc_recover_pause(rc);
 	}
@@ -217,7 +221,7 @@ decide_sort_proven(QcDecisions *decisions)
 
 /* The list may be as long as the stash, so only its new end is examined. */
 QcStatus
-qc_decisions_ordered(QcRecovery *rc, QcDecisionItem *items, uint32_t max, uint32_t *n, QcError *err)
+qc_decisions_ordered(QcRecovery *rc, QcDecisionItem * items, uint32_t max, uint32_t * n, QcError *err)
 {
 	QcState    *st = rc->r->st;
 	const QcUnsettled *unsettled = NULL;
@@ -273,6 +277,7 @@ qc_recover_decide(QcRecovery *rc, QcError *err)
 		rc->r->committed += committed;
 		rc->r->aborted += !committed;
 		qc_settle(st, unsettled, committed, rc->r->redo_end, rc->r->monotonic);
+		(void) qc_purge_sweep(st, UINT32_MAX);
 	}
 
 	/* Settling cannot fail, so an answer that found no memory is noticed only here. */

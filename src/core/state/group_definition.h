@@ -41,7 +41,7 @@ qc_group_is_paused(const QcState *st, const QcGroup *group)
 static inline bool
 qc_group_delivers(const QcState *st, const QcGroup *group)
 {
-	return qc_queue_delivers(QC_AT(st, QcQueue, group->queue)) && !qc_group_is_paused(st, group);
+	return qc_queue_delivers(QC_AT(st, QcQueue, group->queue)) && !qc_group_is_paused(st, group) && !group->is_sought;
 }
 
 #endif							/* QC_STATE_GROUP_DEFINITION_H */

@@ -18,7 +18,8 @@ typedef enum QcUnsettledItemKind
 	QC_UNSETTLED_GROUP_DROP,	/* partition: queue id */
 	QC_UNSETTLED_GROUP_SEEK,	/* partition: queue id, first: id of the group that takes its place */
 	QC_UNSETTLED_SEEK,			/* partition, first: position */
-	QC_UNSETTLED_PURGE,			/* partition: id or 0, first: queue id, count: 1 if it has `due` */
+	QC_UNSETTLED_PURGE,			/* partition: id or 0, first: queue id, count: 1 or QC_ITEM_CALLED
+								 * if it has `due` */
 	QC_UNSETTLED_NOTHING,		/* done already */
 	QC_UNSETTLED_DROP,			/* as QC_UNSETTLED_DEAD, without a copy: dead_letters is off */
 	QC_UNSETTLED_DELAY,			/* partition, first, count: of a delay side queue, whose messages
@@ -29,7 +30,8 @@ typedef enum QcUnsettledItemKind
 	QC_UNSETTLED_FINISH,		/* positions are deleted or rescheduled (core/delivery/finish.h) */
 	QC_UNSETTLED_FINISH_COPIED, /* the same, and their copies return to the same queue */
 	QC_UNSETTLED_WITHDRAW,		/* positions become undone (core/delivery/withdraw.h) */
-	QC_UNSETTLED_GROUP_ALTER	/* partition: queue id, alter: the new definition */
+	QC_UNSETTLED_GROUP_ALTER,	/* partition: queue id, alter: the new definition */
+	QC_UNSETTLED_SKIP			/* a seek to the end of a partition; first: queue id */
 } QcUnsettledItemKind;
 
 /*
@@ -44,6 +46,8 @@ typedef struct QcUnsettledItem
 	{
 		uint64_t	lease;		/* id */
 		uint64_t	replaced;	/* FINISH: 0, or a QC_ITEM_* value */
+		uint64_t	called_after;	/* PURGE: the newest seq at its call */
+		int64_t		called_at;	/* SKIP, and GROUP_SEEK to the end: the time of its call */
 	};
 	uint64_t	partition;		/* id; for queue items the queue's id */
 	uint64_t	first;
@@ -61,6 +65,9 @@ typedef struct QcUnsettledItem
 		int64_t		due;		/* FINISH: as in the effect; PURGE: the time of its request */
 	};
 } QcUnsettledItem;
+
+/* Of the count of a purge: `due` is the time of its call (call.h). */
+#define QC_ITEM_CALLED 2
 
 /* Pushes replace the messages of the item. No lease has this id. */
 #define QC_ITEM_REPLACED UINT64_MAX
@@ -90,6 +97,12 @@ static inline bool
 qc_item_finishes(const QcUnsettledItem *item)
 {
 	return item->kind == QC_UNSETTLED_FINISH || item->kind == QC_UNSETTLED_FINISH_COPIED || item->kind == QC_UNSETTLED_WITHDRAW;
+}
+
+static inline bool
+qc_item_seeks_partition(const QcUnsettledItem *item)
+{
+	return item->kind == QC_UNSETTLED_SEEK || item->kind == QC_UNSETTLED_SKIP;
 }
 
 /* Return the time beyond which a message must be postponed to survive this purge, or 0 if none does. */

@@ -30,7 +30,7 @@ longer_form_check_execute(Form_pg_proc routine)
 }
 
 static void
-longer_form_check_signature(Oid schema, const char *name, const Oid *types, int nargs)
+longer_form_check_signature(Oid schema, const char *name, const Oid * types, int nargs)
 {
 	HeapTuple	released = SearchSysCache3(PROCNAMEARGSNSP, CStringGetDatum(name), PointerGetDatum(buildoidvector(types, nargs)),
 										   ObjectIdGetDatum(schema));
@@ -78,6 +78,14 @@ qlog_longer_form_check_texts(FunctionCallInfo fcinfo, const char *name, int narg
 
 	Assert(nargs <= (int) lengthof(types));
 	longer_form_check_signature(get_func_namespace(fcinfo->flinfo->fn_oid), name, types, nargs);
+}
+
+void
+qlog_longer_form_check_seek(FunctionCallInfo fcinfo)
+{
+	static const Oid types[] = {TEXTOID, TEXTOID, TEXTOID, INT8OID, TIMESTAMPTZOID, BOOLOID};
+
+	longer_form_check_signature(get_func_namespace(fcinfo->flinfo->fn_oid), "queue_seek", types, lengthof(types));
 }
 
 void

@@ -18,6 +18,9 @@ extern void qlog_longer_form_check(FunctionCallInfo fcinfo, const char *name, bo
 /* The same for the one released form that takes `nargs` texts, where other forms of that name may be closed to the role. */
 extern void qlog_longer_form_check_texts(FunctionCallInfo fcinfo, const char *name, int nargs);
 
+/* The same for the form of queue_seek without force. */
+extern void qlog_longer_form_check_seek(FunctionCallInfo fcinfo);
+
 /* The same for a released function that answers a lease. */
 extern void qlog_longer_form_check_answer(FunctionCallInfo fcinfo, const char *name);
 

@@ -6,10 +6,9 @@
 
 #include "miscadmin.h"
 
-#include "pg/base/times.h"
 #include "pg/shared/shmem.h"
+#include "pg/xact/calls.h"
 #include "pg/xact/definitions.h"
-#include "pg/xact/stage_finish.h"
 
 #include "core/delivery/flight_walk.h"
 
@@ -23,7 +22,7 @@ typedef struct SeekScope
 
 /* Order scopes by queue and group. A group's seek in all partitions comes before its other seeks. */
 static int
-seek_compare_scopes(const ListCell *a, const ListCell *b)
+seek_compare_scopes(const ListCell * a, const ListCell * b)
 {
 	const SeekScope *x = lfirst(a);
 	const SeekScope *y = lfirst(b);
@@ -64,7 +63,6 @@ static uint64
 seek_count_scope(const SeekScope *scope)
 {
 	QcFlightWalk walk = {.queue = scope->queue, .group = scope->group, .partition = scope->partition};
-	int64		now = qlog_now();
 	uint64		removed = 0;
 
 	while (!walk.has_ended)
@@ -82,13 +80,13 @@ seek_count_scope(const SeekScope *scope)
 			 * The transaction's own purge takes effect before its seek, in whichever order they
 			 * were called.
 			 */
-			bool		purges = qlog_stage_purges(scope->queue, partition->id);
+			uint64		start = Max(qc_partition_start(qlog_state, partition), qlog_open_calls_purge_below(partition));
 
 			if (scope->partition != 0 && partition->id != scope->partition)
 				walk.has_ended = true;
-			else if (flight->position >= (purges ? partition->next : qc_partition_start(qlog_state, partition)))
+			else if (flight->position >= start)
 				qc_flight_walk_skip(qlog_state, &walk, flight);
-			else if (flight->lease != 0 || !purges || qc_flight_postponed(flight, now))
+			else if (!qlog_open_calls_purge_takes(partition, (uint32) scope->group, flight->position))
 				removed++;
 		}
 		qlog_unlock_state();
@@ -104,7 +102,7 @@ seek_scope_covers(const SeekScope *outer, const SeekScope *inner)
 }
 
 bool
-qlog_seek_scopes_cover(const List *scopes, uint64 queue, uint64 group, uint64 partition)
+qlog_seek_scopes_cover(const List * scopes, uint64 queue, uint64 group, uint64 partition)
 {
 	for (int i = 0; i < list_length(scopes); i++)
 	{

@@ -26,6 +26,7 @@
 #include "pg/shared/tasks_due.h"
 #include "pg/shared/upkeep_call.h"
 #include "pg/trace/capture.h"
+#include "pg/xact/calls.h"
 #include "pg/xact/job.h"
 #include "pg/xact/late_writes.h"
 #include "pg/xact/require_ack.h"
@@ -168,6 +169,7 @@ events_on_subxact(SubXactEvent event, SubTransactionId mine, SubTransactionId pa
 		qlog_back_off_end_roll_back(mine);
 		qlog_stage_subabort(GetCurrentTransactionNestLevel());
 		qlog_dedup_subabort();
+		qlog_open_calls_subabort();
 	}
 	qlog_seen_wal_note();
 }

@@ -19,6 +19,7 @@
 #include "pg/catalog/record.h"
 #include "pg/change/finish_commit.h"
 #include "pg/change/lockers.h"
+#include "pg/change/seek_back.h"
 #include "pg/change/seek_removals.h"
 #include "pg/dump/admission.h"
 #include "pg/files/backup.h"
@@ -35,6 +36,7 @@
 #include "pg/shared/gate.h"
 #include "pg/shared/in_use.h"
 #include "pg/xact/async_pushes.h"
+#include "pg/xact/calls.h"
 #include "pg/xact/claims.h"
 #include "pg/xact/dedup.h"
 #include "pg/xact/dropped_groups.h"
@@ -103,7 +105,7 @@ xact_dropped_queues(void)
 }
 
 static bool
-xact_ids_contain(const uint64 *ids, uint32 n, uint64 id)
+xact_ids_contain(const uint64 * ids, uint32 n, uint64 id)
 {
 	return n > 0 && bsearch(&id, ids, n, sizeof(uint64), qc_compare_u64) != NULL;
 }
@@ -152,7 +154,7 @@ xact_has_surviving_op(void)
 
 /* Copy the operations of the transaction's only entry, or of its first part, into an array. */
 static QcOp *
-xact_first_entry_ops(size_t *nops)
+xact_first_entry_ops(size_t * nops)
 {
 	QcOp	   *ops = NULL;
 	uint32		max = 0;
@@ -164,7 +166,7 @@ xact_first_entry_ops(size_t *nops)
 
 		if (!qlog_staged_survives(staged) || (in_parts && !qlog_parts_first(staged)))
 			continue;
-		ops = qlog_stage_grow(ops, (uint32) *nops, &max, sizeof(QcOp), Min(qlog_stage.nops, QLOG_PART_WEIGHT));
+		ops = qlog_stage_grow(ops, (uint32) * nops, &max, sizeof(QcOp), Min(qlog_stage.nops, QLOG_PART_WEIGHT));
 		ops[(*nops)++] = staged->op;
 	}
 	return ops;
@@ -382,7 +384,10 @@ xact_pre_commit(void)
 		qlog_new_groups_choose_starts();
 	qlog_dropped_groups_check();
 	if (has_cordons)
+	{
+		qlog_seek_back_check();
 		qlog_seek_removals_report();
+	}
 	qlog_finish_stage(has_cordons);
 	qlog_replace_stage();
 	qlog_admission_stage();
@@ -485,9 +490,13 @@ xact_pre_commit(void)
 		MemoryContextSwitchTo(caller);
 	}
 
-	/* 8. Log the remaining entries of split work. */
+	/*
+	 * 8. Log the remaining entries of split work, and then what its purges and seeks must leave
+	 * alone.
+	 */
 	if (in_parts)
 		qlog_parts_log(plan, xid, xact_entry_flags);
+	qlog_open_calls_log();
 
 	/* 9. The successors of replaced queues exist by now, so fill them. */
 	qlog_replace_fill();
@@ -514,6 +523,8 @@ xact_reset(void)
 	plan = NULL;
 	order = NULL;
 	plan_begun = catalog_changed = in_parts = false;
+	qlog_open_calls_end();
+	qlog_seek_back_reset();
 	qlog_pins_forget();
 	qlog_given_back_end();
 	qlog_async_pushes_reset();

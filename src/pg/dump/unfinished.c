@@ -165,7 +165,7 @@ unfinished_find_flight(const RecordWalk *walk, const QlogGroupProgress *progress
 	if (progress->cursor == NULL || walk->position >= progress->fetch)
 		return NULL;
 	flight = qc_cursor_flight(walk->search->st, progress->cursor, walk->position);
-	return flight != NULL && progress->stale && !qc_flight_outlives_purge(flight) ? NULL : flight;
+	return flight != NULL && progress->stale && !qc_flight_outlives_purge(walk->search->st, flight) ? NULL : flight;
 }
 
 /* Add that a group has been given the message, and has finished it unless there is a flight. */

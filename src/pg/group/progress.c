@@ -16,7 +16,7 @@ progress_flight(QcState *st, const QlogGroupProgress *progress, QcRef ref)
 	const QcFlight *flight = QC_AT(st, QcFlight, ref);
 
 	qc_assert_locked(st);
-	while (flight != NULL && progress->stale && !qc_flight_outlives_purge(flight))
+	while (flight != NULL && progress->stale && !qc_flight_outlives_purge(st, flight))
 		flight = QC_AT(st, QcFlight, flight->of_cursor.next);
 	return flight;
 }

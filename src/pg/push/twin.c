@@ -14,6 +14,7 @@
 #include "pg/log/flush.h"
 #include "pg/shared/consumers.h"
 #include "pg/shared/shmem.h"
+#include "pg/xact/calls.h"
 #include "pg/xact/job.h"
 #include "pg/xact/xact_leases.h"
 
@@ -67,6 +68,24 @@ twin_read(QlogCopy *copy)
 		copy->expired = status != QC_NOTFOUND;
 }
 
+/* Does a purge of this transaction take the copy from all groups? It leaves what has come since its call. */
+static bool
+twin_is_purged(const QlogCopy *copy)
+{
+	const QcPartition *partition;
+	bool		is_purged;
+
+	if (copy->side == QC_SIDE_DELAY || !qlog_stage_purges(copy->queue, copy->loc.partition))
+		return false;
+	qlog_lock_state_shared();
+	partition = qlog_rouse_id(copy->loc.partition);
+	is_purged = partition == NULL || copy->loc.position < qlog_open_calls_purge_below(partition);
+	for (uint32 i = 0; partition != NULL && i < copy->n; i++)
+		is_purged &= qlog_open_calls_purge_takes(partition, (uint32) copy->holders[i].group, copy->loc.position);
+	qlog_unlock_state();
+	return is_purged;
+}
+
 /* Will no group get this copy of a message any more? */
 static bool
 twin_copy_is_spent(const QlogCopy *copy)
@@ -81,7 +100,7 @@ twin_copy_is_spent(const QlogCopy *copy)
 			return false;
 		wanted = true;
 	}
-	return !wanted || copy->expired || (copy->side != QC_SIDE_DELAY && qlog_stage_purges(copy->queue, copy->loc.partition));
+	return !wanted || copy->expired || twin_is_purged(copy);
 }
 
 /*
@@ -164,7 +183,7 @@ qlog_twin_is_spent(uint64 queue, const QcDedupCell *twin)
 
 /* The id of a message with a dedup id names its pusher. Without that, a role with only push could empty the queue. */
 static void
-twin_check_pusher(const QlogDedup *dedup, const QcMessage *message, const uint8 *id)
+twin_check_pusher(const QlogDedup *dedup, const QcMessage *message, const uint8 * id)
 {
 	if (!OidIsValid(dedup->replacer) ||
 		has_privs_of_role(dedup->replacer, qlog_uuid_pusher(id, message->dedup_id, message->dedup_len)))
@@ -264,7 +283,7 @@ qlog_twin_get_replacer(uint32 number, QlogDedup *dedup)
 }
 
 void
-qlog_twin_check_replacer(const QlogDedup *dedup, const uint8 *id)
+qlog_twin_check_replacer(const QlogDedup *dedup, const uint8 * id)
 {
 	QcOp		op;
 	QcReader	r;

@@ -15,7 +15,9 @@
 
 #include "pg/base/omitted.h"
 #include "pg/base/times.h"
+#include "pg/catalog/longer_form.h"
 #include "pg/catalog/record.h"
+#include "pg/change/seek_back.h"
 #include "pg/log/audit.h"
 #include "pg/group/group.h"
 #include "pg/read/position.h"
@@ -25,6 +27,7 @@
 #include "pg/answer/run.h"
 #include "pg/subscribe/locked_group.h"
 #include "pg/subscribe/seek_history.h"
+#include "pg/xact/calls.h"
 
 #include "core/delivery/purge.h"
 
@@ -37,7 +40,14 @@ enum
 	ARG_PARTITION = 2,			/* of queue_seek */
 	ARG_TO_POSITION,
 	ARG_TO_TIME,
-	ARG_TO_END
+	ARG_TO_END,
+
+	/*
+	 * The form with force has it in the place of the partition, because it cannot follow arguments
+	 * with defaults.
+	 */
+	ARG_FORCE = ARG_PARTITION,
+	ARG_FORCED_PARTITION = ARG_TO_END + 1
 };
 
 PG_FUNCTION_INFO_V1(queue_subscribe);
@@ -161,6 +171,28 @@ group_parse_seek_target(FunctionCallInfo fcinfo)
 	return (GroupStart) {QC_START_POSITION, PG_GETARG_INT64(ARG_TO_POSITION)};
 }
 
+/* Open the call of a seek to the end, and return its time. Takes the state lock. */
+static int64
+group_open_call(const QlogLockedGroup *group, uint64 partition)
+{
+	QcCall		call = {.kind = QC_CALL_SEEK, .queue = group->queue.id, .partition = partition, .group = QC_NO_GROUP};
+	const QcGroup *present;
+
+	qlog_call_prepare();
+	qlog_lock_state();
+
+	/*
+	 * After an earlier seek of this transaction, group->id is that of a successor, which no pop
+	 * sees.
+	 */
+	present = qlog_group_in_state(group->queue.id, group->name);
+	if (present != NULL)
+		call.group = (uint32) present->id;
+	call = qlog_call_open(call);
+	qlog_unlock_state();
+	return call.at;
+}
+
 /* Stage a seek in all partitions, which replaces the group with a successor. */
 static void
 group_stage_seek_all(const QlogLockedGroup *group, const GroupStart *place)
@@ -169,6 +201,8 @@ group_stage_seek_all(const QlogLockedGroup *group, const GroupStart *place)
 		.successor = qlog_group_take_id(&group->queue), .start = place->start,
 		.start_at = place->start_at};
 
+	if (place->start == QC_START_NEW)
+		seek.start_at = group_open_call(group, 0);
 	qlog_stage_items(group->queue.id, QC_EFFECT_SEEK, &seek, NULL, sizeof(QcSeekItem), 0);
 	qlog_stage_group(QLOG_GROUP_SOUGHT, group->queue.id, seek.successor,
 					 group->found == QLOG_GROUP_OWN, group->name);
@@ -180,7 +214,7 @@ group_stage_seek_all(const QlogLockedGroup *group, const GroupStart *place)
  * partition of this name. Takes the state lock in shared mode.
  */
 static uint64
-group_partition_bounds(const QlogLockedGroup *group, QlogName name, uint64 *low, uint64 *high)
+group_partition_bounds(const QlogLockedGroup *group, QlogName name, uint64 * low, uint64 * high)
 {
 	const QlogQueue *queue = &group->queue;
 	QcPartition *partition;
@@ -220,6 +254,11 @@ group_stage_seek_partition(const QlogLockedGroup *group, QlogName name, const Gr
 		item.position = qlog_position_at(item.partition, low, high, place->start_at);
 	else
 		item.position = place->start == QC_START_NEW ? PG_INT64_MAX : (uint64) place->start_at;
+	if (place->start == QC_START_NEW)
+	{
+		seek.start = QC_START_NEW;
+		seek.start_at = group_open_call(group, item.partition);
+	}
 	qlog_stage_items(group->queue.id, QC_EFFECT_SEEK, &seek, &item, sizeof(QcSeekItem), 1);
 	qlog_seek_warn_of_gap(&group->queue, group->queue_name, item.partition, place->start, place->start_at);
 }
@@ -238,12 +277,16 @@ queue_seek_3_0(PG_FUNCTION_ARGS)
 {
 	QlogLockedGroup group;
 	GroupStart	place;
+	bool		has_force = PG_NARGS() > ARG_FORCED_PARTITION;
+	int			arg_partition = has_force ? ARG_FORCED_PARTITION : ARG_PARTITION;
 	bool		is_for_all;
 
 	qlog_enter("queue_seek()");
+	if (has_force)
+		qlog_longer_form_check_seek(fcinfo);
 	qlog_jobs_run_note_write();
 	group_require_arguments(fcinfo);
-	is_for_all = qlog_omits_partition(fcinfo, ARG_PARTITION);
+	is_for_all = qlog_omits_partition(fcinfo, arg_partition);
 	place = group_parse_seek_target(fcinfo);
 	group_lock_and_find(fcinfo, &group);
 	qlog_refuse_while_restored(group.queue_name);
@@ -253,7 +296,9 @@ queue_seek_3_0(PG_FUNCTION_ARGS)
 	if (is_for_all)
 		group_stage_seek_all(&group, &place);
 	else
-		group_stage_seek_partition(&group, qlog_partition_name(PG_GETARG_DATUM(ARG_PARTITION)), &place);
+		group_stage_seek_partition(&group, qlog_partition_name(PG_GETARG_DATUM(arg_partition)), &place);
+	qlog_seek_back_note(group.queue_name, group.name, place.start, place.start_at,
+						group.found == QLOG_GROUP_OWN || (has_force && !PG_ARGISNULL(ARG_FORCE) && PG_GETARG_BOOL(ARG_FORCE)));
 	qlog_audit_seek(group.queue.id, group.name, group_describe_start(&place));
 	PG_RETURN_VOID();
 }

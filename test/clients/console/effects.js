@@ -594,7 +594,7 @@ run({
     await kill(queue, 1, 'down');
     const since = await clock();
     await clock();
-    await sql("SELECT queue_seek('jobs', '', '', to_position => 0)");
+    await sql("SELECT queue_seek('jobs', '', partition => '', to_position => 0, force => true)");
     await kill(queue, 1, 'down');
     const { rows } = (await api('messages?queue=jobs&state=dead')).answer;
     assert.deepEqual(rows.sort((a, b) => (a.place < b.place ? -1 : 1)).map((row) => row.died_at > since), [false, true]);

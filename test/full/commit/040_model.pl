@@ -721,7 +721,7 @@ sub do_seek
 
 	return if $client->{tx} || rand() < 0.5;
 	my $to_end = rand() < 0.3;
-	my $sql = "select queue_seek('$name{$queue}', 'g', " . ($to_end ? 'to_end => true' : 'to_position => 0') . ')';
+	my $sql = "select queue_seek('$name{$queue}', 'g', " . ($to_end ? 'to_end => true' : 'to_position => 0, force => true') . ')';
 
 	return waits_at_commit($client, 'seek', $sql) if locked($client, $queue, 'messages');
 	may_revive($queue) or return;

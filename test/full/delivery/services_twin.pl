@@ -171,7 +171,7 @@ sub change_rows
 
 sub call { return "select count(*) from $_[0]" }
 
-sub target { return pick('to_position => 0', 'to_position => ' . int rand 60, 'to_end => true', 'to_time => now()') }
+sub target { return pick('to_position => 0', 'to_position => ' . int rand 60, 'to_end => true', 'to_time => now()') . ', force => true' }
 
 my %CHANGES = (
 	'delete' => 'delete from qlog_messages',
@@ -186,7 +186,7 @@ my %TROUBLES = (
 	'limit' => sub { call("queue_set('orders', " . pick(q{'retry_limit', '0'}, q{'retry_limit', '7'}, q{'rate_limit', '1'}, q{'rate_period', '1 h'}, q{'concurrency_limit', '1'}) . ", 'billing')") },
 	'reset' => sub { call(q{unnest('{retry_limit, rate_limit, rate_period, concurrency_limit}'::text[]) name, queue_reset('orders', name, 'billing')}) },
 	'seek' => sub { call("queue_seek('orders', 'billing', " . target() . ')') },
-	'seek in a key' => sub { call("queue_seek('orders', 'billing', '" . pick(@KEYS) . "', " . target() . ')') },
+	'seek in a key' => sub { call("queue_seek('orders', 'billing', partition => '" . pick(@KEYS) . "', " . target() . ')') },
 	'redrive dead letters' => sub { "select queue_redrive('orders', 'billing', " . pick(1, 5) . ')' },
 	'purge dead letters' => sub { q{select queue_purge_dead('orders', 'billing')} },
 	'delete a key' => sub {

@@ -14,7 +14,7 @@ teardown
 }
 session a
 step a_begin   { BEGIN; }
-step a_seek    { SELECT queue_seek('d', 'g', to_position => 0); }
+step a_seek    { SELECT queue_seek('d', 'g', to_position => 0, force => true); }
 step a_one     { SELECT queue_seek('d', 'g', '', to_position => 0); }
 step a_drop    { SELECT queue_unsubscribe('d', 'g', force => true); }
 step a_commit  { COMMIT; }

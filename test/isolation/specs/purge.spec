@@ -1,4 +1,4 @@
-# A purge takes what waits when it commits: not what is pushed and not committed then, nor what consumers hold.
+# A purge takes what waits at its call: not what is pushed later or not committed then, nor what consumers hold.
 setup
 {
   DO $$ BEGIN IF NOT EXISTS (SELECT FROM pg_extension WHERE extname = 'qlog') THEN CREATE EXTENSION qlog; END IF; END $$;

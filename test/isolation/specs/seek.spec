@@ -52,7 +52,7 @@ permutation a_begin a_auto b_x a_abort c_state c_pop
 permutation a_begin a_x b_x a_commit c_state c_pop
 permutation a_begin a_y b_x a_commit c_state c_pop
 permutation a_begin a_other b_all a_commit c_state
-# by position when it commits: what is pushed before that is passed over by a seek to the end
+# the end is the end at the call: what is pushed before the COMMIT is delivered
 permutation b_begin b_end c_push b_commit c_push c_pop
 # two changes of one group, one after the other
 permutation b_begin b_x c_seek b_commit c_pop

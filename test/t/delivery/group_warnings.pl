@@ -38,8 +38,8 @@ sub put_to_sleep
 sub left_and_counted { return $node->sql('select (select count(*) from qlog_messages), by_purge from qlog_stat_removals') }
 
 my $purge = q{select queue_purge('q')};
-my $seek = q{select queue_seek('q', '', to_position => 0)};
-my $seek_key = q{select queue_seek('q', '', 'key1', to_position => 0)};
+my $seek = q{select queue_seek('q', '', to_position => 0, force => true)};
+my $seek_key = q{select queue_seek('q', '', partition => 'key1', to_position => 0, force => true)};
 
 foreach my $case (
 	[ 'a seek without a purge', $seek, 0, '5|0' ],
@@ -71,7 +71,7 @@ subtest 'a leased message counts, and a purged retry does not count twice' => su
 subtest 'more jobs than one hold visits, and more seeks than one entry has' => sub {
 	put_to_sleep(3000, 3000);
 	$node->sql($purge);
-	like(warnings_of(q{select queue_seek('q', '', 'key' || n, to_position => 0) from generate_series(1, 400) n}),
+	like(warnings_of(q{select queue_seek('q', '', partition => 'key' || n, to_position => 0, force => true) from generate_series(1, 400) n}),
 		qr/removes 400 /, 'seeks in many partitions');
 	like(warnings_of($seek), qr/removes 5600 /, 'a seek in all');
 	$node->kill9_everything;
