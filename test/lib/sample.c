@@ -100,6 +100,18 @@ make_frame(uint8_t out[SAMPLE_MAX])
 	return w.len;
 }
 
+/* The frame of a message in the copy of a queue. */
+static size_t
+make_copied_frame(uint8_t out[SAMPLE_MAX])
+{
+	QcMessage	message = {.flags = QC_FRAME_IMPORTED, .pushed_at = 1, .attempts = 2, .arrived_at = 3, .data = (const uint8_t *) "4", .data_len = 1};
+	QcWriter	w;
+
+	qc_writer_init(&w, out, SAMPLE_MAX);
+	qc_frame_put(&w, &message);
+	return w.len;
+}
+
 size_t
 sample_record(uint8_t *out, size_t cap, bool solo, const QcMessage *message, uint32_t count,
 			  int level)
@@ -453,6 +465,7 @@ const Sample samples[] = {
 	{"file golden", make_golden},
 	{"file header", make_file_header},
 	{"frame", make_frame},
+	{"frame copied", make_copied_frame},
 	{"record messages", make_messages},
 	{"record entry", sample_entry_record},
 	{"record stub", sample_stub_record},

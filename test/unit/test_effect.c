@@ -119,11 +119,18 @@ test_first_version_of_inherit_cursor(void)
 	QcEffect	effect;
 	QcError		err;
 
-	qc_store_u16(buf + 2, QC_EFFECT_VERSION);
-	CHECK_U64(decode(buf, size, &effect, &err), QC_OK);
-	CHECK_U64(effect.nitems, SAMPLE_ITEMS);
 	qc_store_u16(buf + 2, QC_EFFECT_VERSION_2_0);
 	CHECK_U64(decode(buf, size, &effect, &err), QC_DAMAGED);
+
+	/* It lacks the reason behind its three numbers. */
+	size -= 2 + strlen("reason");
+	memmove(buf + QC_EFFECT_HEAD_SIZE + 24, buf + QC_EFFECT_HEAD_SIZE + 24 + 2 + strlen("reason"), size - QC_EFFECT_HEAD_SIZE - 24);
+	qc_store_u16(buf + 2, QC_EFFECT_VERSION);
+	qc_store_u32(buf + 4, (uint32_t) (size - QC_EFFECT_HEAD_SIZE));
+	CHECK_U64(decode(buf, size, &effect, &err), QC_OK);
+	CHECK_U64(effect.nitems, SAMPLE_ITEMS);
+	CHECK_U64(effect.u.inherit_cursor.fetch, UINT64_C(0x0102030405060703));
+	CHECK_U64(effect.u.inherit_cursor.reason.len, 0);
 }
 
 static void

@@ -54,7 +54,7 @@ check_same(const QcMessage *a, const QcMessage *b)
 	if (a->flags & QC_FRAME_EXPIRES)
 		CHECK(a->expires_at == b->expires_at);
 	if (a->flags & QC_FRAME_IMPORTED)
-		CHECK(a->pushed_at == b->pushed_at && a->attempts == b->attempts);
+		CHECK(a->pushed_at == b->pushed_at && a->attempts == b->attempts && a->arrived_at == b->arrived_at);
 	if (qc_message_has_origin(a))
 		CHECK(a->origin == b->origin && a->deliveries == b->deliveries && a->cause == b->cause);
 	if (qc_message_has_group(a))
@@ -120,6 +120,7 @@ test_every_combination_of_flags(void)
 		message.expires_at = INT64_C(0x0102030405060708);
 		message.pushed_at = INT64_C(0x1112131415161718);
 		message.attempts = 0x21222324;
+		message.arrived_at = flags % 3 == 0 ? 0 : INT64_C(0x3132333435363738);
 		len = encode(&message, buf, sizeof(buf));
 		CHECK_U64(decode(buf, len, &decoded), QC_OK);
 		check_same(&decoded, &message);

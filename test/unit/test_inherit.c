@@ -34,7 +34,7 @@ begin(void)
 static void
 test_progress(void)
 {
-	QcInheritCursor cursor = {PLAIN, QC_DEFAULT_GROUP, FAR + 11};
+	QcInheritCursor cursor = {.partition = PLAIN, .group = QC_DEFAULT_GROUP, .fetch = FAR + 11};
 	QcInheritCursorItem items[2] = {{.position = FAR, .attempt = 20, .spared = 5, .alone = 1},
 		{.position = FAR + 10, .attempt = 13, .cause = QC_CAUSE_EXHAUSTED}};
 
@@ -83,8 +83,8 @@ test_misfits(void)
 		{.kind = QC_EFFECT_INHERIT_HOLE,.u.inherit_hole = {PLAIN, FAR + 13, FAR + 14}},
 		{.kind = QC_EFFECT_INHERIT_HOLE,.u.inherit_hole = {PLAIN, FAR, FAR + 11}},
 		{.kind = QC_EFFECT_INHERIT_HOLE,.u.inherit_hole = {PLAIN, FAR + 12, 2 * FAR}},
-		{.kind = QC_EFFECT_INHERIT_CURSOR,.u.inherit_cursor = {PLAIN, QC_DEFAULT_GROUP, FAR + 13}},
-	{.kind = QC_EFFECT_INHERIT_CURSOR,.u.inherit_cursor = {PLAIN, 7, FAR}}};
+		{.kind = QC_EFFECT_INHERIT_CURSOR,.u.inherit_cursor = {.partition = PLAIN, .group = QC_DEFAULT_GROUP, .fetch = FAR + 13}},
+	{.kind = QC_EFFECT_INHERIT_CURSOR,.u.inherit_cursor = {.partition = PLAIN, .group = 7, .fetch = FAR}}};
 
 	begin();
 	for (size_t i = 0; i < sizeof(effects) / sizeof(effects[0]); i++)

@@ -116,6 +116,7 @@ qlog_dead_frame(QcMessage *message, QcDead *dead, QlogName partition, QcStr reas
 
 	/* A dead letter has no time to live: it would mostly be over before anybody redrives it. */
 	message->flags &= (uint8) ~(QC_FRAME_EXPIRES | QC_FRAME_ROUTE);
+	message->arrived_at = 0;
 	letter = *message;
 	letter_set_origin(&letter, &framed);
 	letter.partition = (const uint8_t *) partition.text;

@@ -568,6 +568,7 @@ finish_stage_copies(Finisher *f)
 		if (copy->target.due > qlog_now() || copy->loc.partition == copy->target.partition)
 			copy->target.side = qlog_delay_side(&queue, name);
 		qlog_fetch(&copy->loc, &message, &created_at);
+		message.arrived_at = 0;
 		if (copy->reads > 0)
 		{
 			message.pushed_at = qc_message_pushed_at(&message, created_at);

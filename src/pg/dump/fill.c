@@ -54,6 +54,7 @@ typedef struct Fill
 	uint64		delay_side;
 	int64		dedup_since;	/* where the dedup window begins */
 	HTAB	   *partitions;		/* a cache, or NULL */
+	MemoryContext reasons;		/* of the moves */
 	uint32		nmoves;
 	FillMove	moves[QLOG_COPY_SLICE];
 
@@ -120,12 +121,8 @@ fill_log_moves(Fill *fill)
 {
 	qlog_copy_submit(fill->batch);
 	for (const FillMove *move = fill->moves; move < fill->moves + fill->nmoves; move++)
-	{
-		QcWriter	w = qlog_copy_effect(fill->batch, QC_EFFECT_INHERIT_CURSOR, &move->cursor, move->has_flight, 1 + move->has_flight);
-
-		if (move->has_flight)
-			qc_effect_put_item(&w, QC_EFFECT_INHERIT_CURSOR, &move->flight);
-	}
+		qlog_copy_cursor(fill->batch, &move->cursor, &move->flight, move->has_flight);
+	MemoryContextReset(fill->reasons);
 	fill->nmoves = 0;
 }
 
@@ -150,7 +147,10 @@ fill_move_group(Fill *fill, FillPartition *partition, const QlogSpooledDelivery 
 	uint64		position = partition->fetch[delivery->group]++;
 	QcInheritCursor cursor = {.partition = partition->id, .group = fill->group_ids[delivery->group], .fetch = position + 1};
 	FillMove   *move = fill_find_open_move(fill, cursor);
+	QcStr		reason = delivery->reason;
 
+	if (reason.len > 0)
+		cursor.reason = (QcStr) {memcpy(MemoryContextAlloc(fill->reasons, reason.len), reason.bytes, reason.len), reason.len};
 	if (move == NULL)
 		move = &fill->moves[fill->nmoves++];
 	*move = (FillMove) {.cursor = cursor, .has_flight = !delivery->is_done, .flight = delivery->flight};
@@ -357,6 +357,7 @@ fill_queue(const QlogRestoredQueue *queue, Tuplesortstate *sort)
 
 	fill->queue = queue;
 	fill->memory = memory;
+	fill->reasons = AllocSetContextCreate(memory, "qlog restored reasons", ALLOCSET_DEFAULT_SIZES);
 	fill->batch = qlog_copy_begin(&queue->successor);
 	fill->dedup_since = qlog_now() - qc_options_dedup_window(&queue->successor.options);
 	fill_create_groups(fill);

@@ -11,10 +11,12 @@
 #include "pg/dump/fields.h"
 #include "pg/answer/dead_letter.h"
 #include "pg/push/message.h"
+#include "pg/replace/copy_batch.h"
 
 #include "core/delivery/conflict.h"
 #include "core/delivery/flight.h"
 #include "core/format/number.h"
+#include "core/state/reason.h"
 
 #define ATTEMPTS_MAX	(PG_INT32_MAX - 1)	/* so that a further attempt can be counted */
 #define FLIGHT_DUE_MAX	(PG_INT64_MAX / 2)	/* so that a timer can be set for it */
@@ -106,8 +108,10 @@ reader_failure(JsonbContainer *fields)
 
 /* Read the fields of a group that has been given the message, and gets it again. */
 static void
-reader_flight(JsonbContainer *fields, const char *state, QcInheritCursorItem *flight)
+reader_flight(JsonbContainer *fields, const char *state, QlogSpooledDelivery *delivery)
 {
+	QcInheritCursorItem *flight = &delivery->flight;
+	const char *reason = qlog_field_string(fields, "reason");
 	int64		due_at = qlog_field_time(fields, "due_at");
 	uint32		max_batch = (uint32) qlog_field_count(fields, "max_batch", 1 << (QC_ALONE_MAX - 1));
 	bool		is_postponed = strcmp(state, "postponed") == 0;
@@ -130,6 +134,10 @@ reader_flight(JsonbContainer *fields, const char *state, QcInheritCursorItem *fl
 	if (holds_key && flight->cause != QC_DEAD_REFUSED)
 		qlog_restoring_refuse("Only a refused retry has the field \"holds_key\".");
 	flight->cause |= (holds_key ? QC_CAUSE_HOLDS_KEY : 0) | (is_exhausted ? QC_CAUSE_EXHAUSTED : 0);
+	if (reason != NULL && !qc_cause_has_reason(cause))
+		qlog_restoring_refuse("Only a dead letter or a message that was given back has the field \"reason\".");
+	if (reason != NULL)
+		delivery->reason = qlog_reason(CStringGetTextDatum(reason));
 	flight->spared = (uint8) qlog_field_count(fields, "spared_failures", QC_SPARED_CHARGED);
 	flight->alone = max_batch == 0 ? 0 : (uint8) (pg_leftmost_one_pos32(max_batch) + 1);
 }
@@ -172,7 +180,7 @@ reader_delivery(uint8 group, const JsonbValue *value, QlogSpooled *message)
 	if (message->state == QLOG_SPOOLED_DEAD)
 		reader_letter(fields, state, message);
 	else if (!delivery->is_done)
-		reader_flight(fields, state, &delivery->flight);
+		reader_flight(fields, state, delivery);
 }
 
 /* Read the column "groups". The keys of a jsonb differ, so the limit of the groups is that of the deliveries too. */
@@ -258,9 +266,8 @@ reader_optional_columns(const TupleTableSlot *row, QcMessage *frame)
 
 /* Read the column "details". */
 static void
-reader_details(const TupleTableSlot *row, QcMessage *frame)
+reader_details(JsonbContainer *details, QcMessage *frame)
 {
-	JsonbContainer *details = qlog_fields_of(row, QLOG_DUMP_DETAILS);
 	const char *only_group = qlog_field_string(details, "only_group");
 
 	frame->attempts = (uint32) qlog_field_count(details, "earlier_attempts", PG_INT32_MAX);
@@ -303,6 +310,9 @@ qlog_read_dedup_row(const TupleTableSlot *row, QlogSpooled *message)
 void
 qlog_read_message_row(const TupleTableSlot *row, QlogRestoredQueue *queue, QlogSpooled *message)
 {
+	JsonbContainer *details = qlog_fields_of(row, QLOG_DUMP_DETAILS);
+	int64		arrived_at = qlog_field_time(details, "arrived_at");
+
 	message->queue = queue->index;
 	message->state = reader_state(row);
 	message->ordinal = DatumGetInt64(reader_require(row, QLOG_DUMP_ORDINAL));
@@ -320,5 +330,12 @@ qlog_read_message_row(const TupleTableSlot *row, QlogRestoredQueue *queue, QlogS
 	reader_groups(row, queue, message);
 	reader_content(row, &message->frame);
 	reader_optional_columns(row, &message->frame);
-	reader_details(row, &message->frame);
+	reader_details(details, &message->frame);
+	if (arrived_at != 0 && message->state == QLOG_SPOOLED_DELAYED)
+		qlog_restoring_refuse("A delayed message cannot have the field \"arrived_at\".");
+
+	/* Most messages enter their partition with their push. A dead letter of an older dump dies now. */
+	if (arrived_at == 0 && message->state == QLOG_SPOOLED_READY)
+		arrived_at = message->frame.pushed_at;
+	qlog_copy_keep_times(&message->frame, message->frame.pushed_at, arrived_at);
 }

@@ -240,16 +240,17 @@ qlog_write_queue_row(QlogDumpRows *rows, QlogName name, const QlogQueue *queue, 
 
 /* ---- messages ---- */
 
-/* Set the details of a message, which few messages have. */
+/* Set the details of a message, which few messages have. `arrived_at` is 0 if a restore needs none. */
 static void
-row_set_history(Row *row, const QcMessage *frame)
+row_set_history(Row *row, const QcMessage *frame, int64 arrived_at)
 {
 	StringInfo	details;
 
-	if (qc_message_attempts(frame, 0) == 0 && !qc_message_has_group(frame))
+	if (qc_message_attempts(frame, 0) == 0 && !qc_message_has_group(frame) && arrived_at == 0)
 		return;
 	details = row_open_object();
 	row_put_count(details, "earlier_attempts", qc_message_attempts(frame, 0));
+	row_put_time(details, "arrived_at", arrived_at);
 	if (qc_message_has_group(frame))
 		row_put_string(details, "only_group", pnstrdup((const char *) frame->group, frame->group_len));
 	row_set_object(row, QLOG_DUMP_DETAILS, details);
@@ -257,7 +258,7 @@ row_set_history(Row *row, const QcMessage *frame)
 
 /* Begin the row of a message with the columns that do not depend on its state. */
 static void
-row_begin_message(Row *row, const QlogDumpMessage *message, const char *state)
+row_begin_message(Row *row, const QlogDumpMessage *message, const char *state, int64 pushed_at, int64 arrived_at)
 {
 	const QcMessage *frame = &message->frame;
 
@@ -266,7 +267,7 @@ row_begin_message(Row *row, const QlogDumpMessage *message, const char *state)
 	row_set(row, QLOG_DUMP_ORDINAL, row->ordinal, pg_lltoa(message->ordinal, row->ordinal));
 	row_set_id(row, frame->id);
 	row_set_string(row, QLOG_DUMP_STATE, state);
-	row_set_time(row, QLOG_DUMP_PUSHED_AT, qc_message_pushed_at(frame, message->created_at));
+	row_set_time(row, QLOG_DUMP_PUSHED_AT, pushed_at);
 	if (message->partition.len > 0)
 		row_set(row, QLOG_DUMP_PARTITION, message->partition.text, message->partition.len);
 	if (frame->flags & QC_FRAME_EXPIRES)
@@ -281,7 +282,7 @@ row_begin_message(Row *row, const QlogDumpMessage *message, const char *state)
 		row_set_hex(row, QLOG_DUMP_PAYLOAD_BYTES, "\\x", frame->data, frame->data_len);
 	else if (frame->data_len > 0)
 		row_set(row, QLOG_DUMP_PAYLOAD, frame->data, frame->data_len);
-	row_set_history(row, frame);
+	row_set_history(row, frame, arrived_at);
 }
 
 /* Name the state of a message that a group has been given, and has not finished. */
@@ -301,8 +302,10 @@ row_state_of_flight(const QcFlight *flight)
 
 /* Append the fields of a flight. A delivery that is still running does not count as an attempt. */
 static void
-row_put_flight(StringInfo json, const QcFlight *flight, int64 hidden_until)
+row_put_flight(StringInfo json, const QlogDumpDelivery *delivery)
 {
+	const QcFlight *flight = &delivery->flight;
+	int64		hidden_until = delivery->hidden_until;
 	bool		is_leased = flight->state == QC_FLIGHT_LEASED && hidden_until == 0;
 	const char *failure = qlog_dump_failure_word(qc_cause_without_count(flight->cause));
 
@@ -311,6 +314,8 @@ row_put_flight(StringInfo json, const QcFlight *flight, int64 hidden_until)
 	row_put_time(json, "due_at", hidden_until != 0 ? hidden_until : is_leased || qc_flight_is_paused(flight) ? 0 : flight->due);
 	if (failure != NULL)
 		row_put_string(json, "failure", failure);
+	if (delivery->reason.len > 0)
+		row_put_string(json, "reason", pnstrdup((const char *) delivery->reason.bytes, delivery->reason.len));
 	if (qc_cause_expiries(flight->cause) > 1)
 		row_put_count(json, "expired_leases", qc_cause_expiries(flight->cause));
 	row_put_count(json, "holds_key", qc_flight_holds_as_refused(flight));
@@ -322,16 +327,18 @@ void
 qlog_write_ready_row(QlogDumpRows *rows, const QlogDumpMessage *message, const QlogDumpDelivery *deliveries, int n)
 {
 	StringInfo	groups = n > 0 ? row_open_object() : NULL;
+	int64		pushed_at = qc_message_pushed_at(&message->frame, message->created_at);
+	int64		arrived_at = qc_message_arrived_at(&message->frame, message->created_at);
 	Row			row;
 
-	row_begin_message(&row, message, "ready");
+	row_begin_message(&row, message, "ready", pushed_at, arrived_at == pushed_at ? 0 : arrived_at);
 	for (int i = 0; i < n; i++)
 	{
 		row_put_key(groups, pnstrdup(deliveries[i].group.text, deliveries[i].group.len), "{");
 		if (deliveries[i].is_done)
 			row_put_string(groups, "state", "done");
 		else
-			row_put_flight(groups, &deliveries[i].flight, deliveries[i].hidden_until);
+			row_put_flight(groups, &deliveries[i]);
 		appendStringInfoChar(groups, '}');
 	}
 	if (groups != NULL)
@@ -344,7 +351,7 @@ qlog_write_delayed_row(QlogDumpRows *rows, const QlogDumpMessage *message, int64
 {
 	Row			row;
 
-	row_begin_message(&row, message, "delayed");
+	row_begin_message(&row, message, "delayed", qc_message_pushed_at(&message->frame, message->created_at), 0);
 	row_set_time(&row, QLOG_DUMP_DELIVER_AT, due);
 	qlog_batch_add(rows, &row.values);
 }
@@ -354,6 +361,10 @@ qlog_write_dead_row(QlogDumpRows *rows, const QlogDumpMessage *message, QlogName
 {
 	const QcMessage *frame = &message->frame;
 	StringInfo	groups = row_open_object();
+	int64		died_at = qc_message_arrived_at(frame, message->created_at);
+
+	/* The record has the time of the death, so only the id tells that of the push, if there is one. */
+	int64		pushed_at = qc_message_pushed_at(frame, frame->cause == QC_DEAD_UNREADABLE ? died_at : qc_id_time(frame->id));
 	Row			row;
 
 	row_put_key(groups, pnstrdup(group.text, group.len), "{");
@@ -365,7 +376,7 @@ qlog_write_dead_row(QlogDumpRows *rows, const QlogDumpMessage *message, QlogName
 		row_put_string(groups, "reason", pnstrdup((const char *) frame->reason, frame->reason_len));
 	row_put_count(groups, "position", frame->origin);
 	appendStringInfoChar(groups, '}');
-	row_begin_message(&row, message, "dead");
+	row_begin_message(&row, message, "dead", pushed_at, died_at);
 	row_set_object(&row, QLOG_DUMP_GROUPS, groups);
 	qlog_batch_add(rows, &row.values);
 }

@@ -19,6 +19,8 @@ typedef struct QlogDumpDelivery
 	QlogName	group;
 	bool		is_done;
 	QcFlight	flight;			/* a copy, unless the group is done with the message */
+	uint64		reason_key;		/* of the flight, or 0 */
+	QcStr		reason;			/* its text */
 	int64		hidden_until;	/* the end of a lease that is to outlast the restore, or 0 */
 } QlogDumpDelivery;
 

@@ -18,7 +18,7 @@
 #define BLOCK_BYTES (256 * 1024)
 #define BLOCK_HEAD	((int) sizeof(int32))
 
-/* The beginning of a message. The name of its partition, its deliveries and its frame follow. */
+/* The beginning of a message. The name of its partition, its deliveries, their reasons and its frame follow. */
 typedef struct SpooledHead
 {
 	uint32		queue;			/* these four are big-endian */
@@ -86,6 +86,8 @@ qlog_spool_add(QlogSpool *spool, const QlogSpooled *message)
 	head.state = pg_hton32(message->state);
 	head.due = pg_hton64(message->due);
 	head.ordinal = pg_hton64(message->ordinal);
+	for (int i = 0; i < message->ndeliveries; i++)
+		size += message->deliveries[i].reason.len;
 
 	enlargeStringInfo(block, (int) INTALIGN(size));
 	at = block->data + block->len;
@@ -94,6 +96,8 @@ qlog_spool_add(QlogSpool *spool, const QlogSpooled *message)
 	qc_put_bytes(&w, &head, sizeof(head));
 	qc_put_bytes(&w, message->partition.text, head.partition_len);
 	qc_put_bytes(&w, message->deliveries, deliveries_size);
+	for (int i = 0; i < message->ndeliveries; i++)
+		qc_put_bytes(&w, message->deliveries[i].reason.bytes, message->deliveries[i].reason.len);
 	qc_frame_put(&w, &message->frame);
 	memset(at + size, 0, INTALIGN(size) - size);
 	block->len += (int) INTALIGN(size);
@@ -163,6 +167,8 @@ qlog_spool_next(Tuplesortstate *sort, QlogSpooled *message)
 	memcpy(message->deliveries, &message->partition.text[head.partition_len], deliveries_size);
 	qc_reader_init(&r, VARDATA(DatumGetPointer(value)), VARSIZE(DatumGetPointer(value)) - VARHDRSZ);
 	(void) qc_get_bytes(&r, sizeof(head) + head.partition_len + deliveries_size);
+	for (int i = 0; i < message->ndeliveries; i++)
+		message->deliveries[i].reason.bytes = qc_get_bytes(&r, message->deliveries[i].reason.len);
 	if (qc_frame_get(&r, &message->frame, NULL) != QC_OK)
 		elog(ERROR, "a restored message is damaged in its temporary file");
 	return true;

@@ -33,6 +33,7 @@ typedef struct QlogSpooledDelivery
 	uint8		group;			/* its index in the queue's list of names */
 	bool		is_done;
 	QcInheritCursorItem flight; /* unless it is done, and without the position */
+	QcStr		reason;			/* of the flight's last failure */
 } QlogSpooledDelivery;
 
 /* A checked message. The first four fields give its order. A dead letter has one delivery, which names its group. */

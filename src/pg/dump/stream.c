@@ -321,11 +321,22 @@ stream_find_search(QlogStream *stream)
 	return bsearch(&key, stream->searches, stream->nsearches, sizeof(QlogUnfinished), stream_compare_searches);
 }
 
+/* Does the state still serve? If not, files may have gone whose messages are finished by now. */
+static bool
+stream_serves(QlogStream *stream)
+{
+	if (!stream_lock(stream))
+		return false;
+	stream_unlock(stream);
+	return true;
+}
+
 /* Copy the facts about the record that was just read. Returns false if the shared state does not serve. */
 static bool
 stream_judge_record(QlogStream *stream)
 {
 	QlogRecordFacts *facts = NULL;
+	bool		has_reasons = false;
 	QcStatus	status = QC_OK;
 	QcError		err;
 
@@ -335,7 +346,9 @@ stream_judge_record(QlogStream *stream)
 	if (stream->search != NULL)
 		status = qlog_unfinished_judge(stream->search, &stream->copy.scan.record, &facts, &err);
 	stream_unlock(stream);
-	if (status == QC_RETRY)
+	if (status == QC_OK && facts != NULL)
+		status = qlog_unfinished_read_reasons(stream->search, &stream->copy.scan.record, facts, &has_reasons, &err);
+	if (status == QC_RETRY || (has_reasons && !stream_serves(stream)))
 		return false;
 	if (status != QC_OK)
 		stream_fail(stream->search->name.text, status, &err);
@@ -358,16 +371,6 @@ stream_write_record(QlogStream *stream)
 		stream->facts = NULL;
 	else if (status != QC_RETRY)
 		stream_fail(stream->search->name.text, status, &err);
-}
-
-/* Does the state still serve? If not, files may have gone whose messages are finished by now. */
-static bool
-stream_serves(QlogStream *stream)
-{
-	if (!stream_lock(stream))
-		return false;
-	stream_unlock(stream);
-	return true;
 }
 
 /* The scan of a log has ended with this status. Fail unless all messages of its queues were found. */

@@ -8,6 +8,7 @@
 #include "pg/dump/unfinished.h"
 
 #include "pg/base/times.h"
+#include "pg/group/failure.h"
 #include "pg/group/progress.h"
 #include "pg/shared/shmem.h"
 
@@ -20,6 +21,7 @@
 #include "core/state/clock.h"
 #include "core/state/dedup.h"
 #include "core/state/range.h"
+#include "core/state/reason.h"
 
 /* What the state says about one message. Each kind of partition uses its own fields. */
 typedef struct Fact
@@ -181,6 +183,7 @@ unfinished_add_delivery(const RecordWalk *walk, QlogName group, const QcFlight *
 	if (flight == NULL)
 		return;
 	delivery->flight = *flight;
+	delivery->reason_key = qc_flight_reason(walk->search->st, flight);
 	if (walk->search->keeps_leases && flight->state == QC_FLIGHT_LEASED)
 	{
 		const QcLease *lease = QC_AT(walk->search->st, QcLease, flight->lease);
@@ -285,6 +288,26 @@ qlog_unfinished_judge(QlogUnfinished *search, const QcRecord *record, QlogRecord
 	return status;
 }
 
+QcStatus
+qlog_unfinished_read_reasons(const QlogUnfinished *search, const QcRecord *record, QlogRecordFacts *facts, bool *has_any, QcError *err)
+{
+	QcStatus	status = QC_OK;
+
+	for (const Fact *fact = facts->of_message; fact < facts->of_message + record->count; fact++)
+	{
+		for (int i = 0; i < fact->ndeliveries && status == QC_OK; i++)
+		{
+			QlogDumpDelivery *delivery = &fact->deliveries[i];
+
+			if (delivery->reason_key == 0)
+				continue;
+			*has_any = true;
+			status = qlog_failure_read_reason(search->st, delivery->reason_key, &delivery->reason, err);
+		}
+	}
+	return status;
+}
+
 /* ---- writing the rows ---- */
 
 /* Is the message meant for one of the groups that have not finished it? A queue without groups needs all that it keeps. */
@@ -313,9 +336,6 @@ unfinished_write_letter(QlogDumpRows *rows, QlogDumpMessage *message, const QcSi
 	}
 	if (frame->flags & QC_FRAME_DEAD)
 		message->partition = (QlogName) {(const char *) frame->partition, frame->partition_len};
-
-	/* The record has the time of the death, so only the id tells that of the push. */
-	message->created_at = qc_id_time(frame->id);
 	qlog_write_dead_row(rows, message, group);
 }
 

@@ -44,6 +44,13 @@ extern QlogUnfinished qlog_unfinished_begin(QcState *st, const QlogDumpRange *ra
  */
 extern QcStatus qlog_unfinished_judge(QlogUnfinished *search, const QcRecord *record, QlogRecordFacts **facts, QcError *err);
 
+/*
+ * Add the texts of the reasons to these facts, without the lock. Sets *has_any if there are reasons. A shared state
+ * may have lost them meanwhile, so the caller must then check that it still serves.
+ */
+extern QcStatus qlog_unfinished_read_reasons(const QlogUnfinished *search, const QcRecord *record, QlogRecordFacts *facts, bool *has_any,
+											 QcError *err);
+
 /* Write the rows of that record. This needs no lock. Returns QC_RETRY if the batch is full before their end. */
 extern QcStatus qlog_unfinished_write(QlogUnfinished *search, const QcRecord *record, QlogRecordFacts *facts,
 									  QlogDumpRows *rows, QcError *err);

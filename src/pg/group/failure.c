@@ -69,9 +69,9 @@ failure_keep_row(void *context, const uint8_t *key, size_t key_len, const uint8_
 
 /* Read a reason into `last`. It is missing for the key 0, and if its messages have been finished since the key was noted. */
 static QcStatus
-failure_read(uint64 key, QcError *err)
+failure_read(QcState *st, uint64 key, QcError *err)
 {
-	const QcSleepHost *host = qlog_state->sleep.host;
+	const QcSleepHost *host = st->sleep.host;
 	uint8		row[9] = {QC_ROW_REASON};
 	QcStatus	status = QC_OK;
 
@@ -81,9 +81,11 @@ failure_read(uint64 key, QcError *err)
 	last.len = 0;
 	if (key == 0)
 		return QC_OK;
-	qlog_lock_state_shared();
-	last.len = qc_reason_text(qlog_state, key, last.bytes);
-	qlog_unlock_state();
+	if (st == qlog_state)
+		qlog_lock_state_shared();
+	last.len = qc_reason_text(st, key, last.bytes);
+	if (st == qlog_state)
+		qlog_unlock_state();
 	qc_store_u64(row + 1, __builtin_bswap64(key));
 	if (last.len == 0)
 		status = host->read(host->context, row, sizeof(row), failure_keep_row, NULL, err);
@@ -98,7 +100,7 @@ qlog_failure_text(QlogFailure failure)
 	const char *phrase = phrases[failure.cause];
 	QcError		err;
 
-	if (failure_read(failure.reason, &err) != QC_OK)
+	if (failure_read(qlog_state, failure.reason, &err) != QC_OK)
 	{
 		CHECK_FOR_INTERRUPTS();
 		qlog_report(ERROR, &err, "could not read the reason of a nack");
@@ -108,15 +110,25 @@ qlog_failure_text(QlogFailure failure)
 	return (QcStr) {(const uint8 *) phrase, (uint16) strlen(phrase)};
 }
 
+QcStatus
+qlog_failure_read_reason(QcState *st, uint64 key, QcStr *reason, QcError *err)
+{
+	QcStatus	status = failure_read(st, key, err);
+
+	*reason = (QcStr) {last.len == 0 ? NULL : memcpy(palloc(last.len), last.bytes, last.len), last.len};
+	return status;
+}
+
 /* A message must become a dead letter even if its reason is damaged. */
 QcStr
 qlog_failure_copy_reason(uint64 key)
 {
+	QcStr		reason;
 	QcError		err;
 
-	if (failure_read(key, &err) != QC_OK)
+	if (qlog_failure_read_reason(qlog_state, key, &reason, &err) != QC_OK)
 		qlog_report(WARNING, &err, "could not read the reason of a nack");
-	return (QcStr) {last.len == 0 ? NULL : memcpy(palloc(last.len), last.bytes, last.len), last.len};
+	return reason;
 }
 
 /* While checkpoints fail, or one is overdue, a nack goes ahead at once and risks its reason. Otherwise its lease could run out. */

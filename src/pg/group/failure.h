@@ -28,6 +28,9 @@ extern QlogFailure qlog_failure_of(const QcFlight *flight);
  */
 extern QcStr qlog_failure_text(QlogFailure failure);
 
+/* Set *reason to a palloc'ed copy of the reason with this key in a state, which may be a private one. It is empty if the state has none. */
+extern QcStatus qlog_failure_read_reason(QcState *st, uint64 key, QcStr *reason, QcError *err);
+
 /* Return a palloc'ed copy of the reason with this key. Its bytes are NULL if the key is 0 or the reason cannot be read. */
 extern QcStr qlog_failure_copy_reason(uint64 key);
 

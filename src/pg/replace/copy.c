@@ -24,6 +24,7 @@
 #include "pg/log/flush.h"
 #include "pg/replace/copy_batch.h"
 #include "pg/group/dead_walk.h"
+#include "pg/group/failure.h"
 #include "pg/read/fetch.h"
 #include "pg/files/invalidation.h"
 #include "pg/files/open_files.h"
@@ -37,6 +38,7 @@
 #include "core/space/live.h"
 #include "core/state/clock.h"
 #include "core/state/range.h"
+#include "core/state/reason.h"
 #include "core/state/succession.h"
 
 /* An ordinary partition and the progress of its copy. Always closed <= next <= seen. */
@@ -190,17 +192,6 @@ copy_has_dedup(const Copy *copy, uint64 partition, const QcMessage *message)
 	return twin.verdict != QC_DEDUP_VOID && memcmp(twin.cell.id, message->id, QC_ID_SIZE) == 0;
 }
 
-/* Let a message carry the time of its push, since its new record has the time of the copy. */
-static void
-copy_keep_time(QcMessage *message, int64 created_at)
-{
-	if (message->flags & QC_FRAME_IMPORTED)
-		return;
-	message->flags |= QC_FRAME_IMPORTED;
-	message->pushed_at = created_at;
-	message->attempts = 0;
-}
-
 /*
  * Copy the message at part->seen if anything of it is needed. If `lenient` is set, damage to a
  * removed message is ignored, as a start ignores it. Takes the state lock in shared mode.
@@ -234,7 +225,7 @@ copy_position(Copy *copy, CopyPartition *part, const QcLocation *record, bool le
 	if (!needed && !dedup)
 		return QC_OK;
 	if (needed)
-		copy_keep_time(&message, created_at);
+		qlog_copy_keep_times(&message, created_at, created_at);
 	else
 	{
 		message.flags = QC_FRAME_BINARY;
@@ -315,13 +306,23 @@ copy_messages(Copy *copy)
 	}
 }
 
+/* Flights of one cursor that follow each other, and share their reason. */
+typedef struct CopyFlights
+{
+	uint64		reason;			/* its key, or 0 */
+	bool		is_last;
+	uint32		n;
+	QcInheritCursorItem items[QLOG_COPY_SLICE];
+} CopyFlights;
+
 /*
  * Note the next slice of a group's flights, from effect->fetch on, and advance effect->fetch behind
- * them. If the slice is not full, it becomes the group's own position. Takes the state lock.
+ * them. After the last slice, it becomes the group's own position. Takes the state lock.
  */
-static uint32
-copy_note_flights(uint64 partition, const QcGroup *group, QcInheritCursor *effect, QcInheritCursorItem *items)
+static void
+copy_note_flights(uint64 partition, const QcGroup *group, QcInheritCursor *effect, CopyFlights *slice)
 {
+	QcInheritCursorItem *items = slice->items;
 	const QcFlight *flight = NULL;
 	const QcPartition *old;
 	uint32		n = 0;
@@ -340,7 +341,9 @@ copy_note_flights(uint64 partition, const QcGroup *group, QcInheritCursor *effec
 		flight = qc_cursor_seek(qlog_state, cursor, effect->fetch);
 		effect->fetch = cursor->fetch;
 	}
-	for (; flight != NULL && n < QLOG_COPY_SLICE; flight = QC_AT(qlog_state, QcFlight, flight->of_cursor.next))
+	slice->reason = flight == NULL ? 0 : qc_flight_reason(qlog_state, flight);
+	for (; flight != NULL && n < QLOG_COPY_SLICE && qc_flight_reason(qlog_state, flight) == slice->reason;
+		 flight = QC_AT(qlog_state, QcFlight, flight->of_cursor.next))
 		items[n++] = (QcInheritCursorItem)
 	{
 		.position = flight->position, .due = flight->state == QC_FLIGHT_WAITING ? qc_due_to_stored(flight->due) : 0,
@@ -348,9 +351,10 @@ copy_note_flights(uint64 partition, const QcGroup *group, QcInheritCursor *effec
 		(qc_flight_holds_as_refused(flight) ? QC_CAUSE_HOLDS_KEY : 0) | (flight->state == QC_FLIGHT_EXHAUSTED ? QC_CAUSE_EXHAUSTED : 0),
 		.spared = flight->spared, .alone = flight->alone
 	};
-	effect->fetch = n == QLOG_COPY_SLICE ? items[n - 1].position + 1 : Min(effect->fetch, old->next);
+	effect->fetch = flight != NULL ? items[n - 1].position + 1 : Min(effect->fetch, old->next);
 	qlog_unlock_state();
-	return n;
+	slice->is_last = flight == NULL;
+	slice->n = n;
 }
 
 /* Copy the position and the flights of one group in one partition. */
@@ -358,18 +362,16 @@ static void
 copy_cursor(Copy *copy, const CopyPartition *part, const QcGroup *group)
 {
 	QcInheritCursor effect = {.partition = part->new_id, .group = copy_group_id(group)};
-	QcInheritCursorItem items[QLOG_COPY_SLICE];
-	uint32		n;
+	CopyFlights slice;
 
 	do
 	{
-		QcWriter	w;
-
-		n = copy_note_flights(part->id, group, &effect, items);
-		w = qlog_copy_effect(copy->batch, QC_EFFECT_INHERIT_CURSOR, &effect, n, 1 + n);
-		for (uint32 i = 0; i < n; i++)
-			qc_effect_put_item(&w, QC_EFFECT_INHERIT_CURSOR, &items[i]);
-	} while (n == QLOG_COPY_SLICE);
+		copy_note_flights(part->id, group, &effect, &slice);
+		effect.reason = qlog_failure_copy_reason(slice.reason);
+		qlog_copy_cursor(copy->batch, &effect, slice.items, slice.n);
+		if (effect.reason.bytes != NULL)
+			pfree(unconstify(uint8 *, effect.reason.bytes));
+	} while (!slice.is_last);
 }
 
 /* Bring each partition to its old end, and place the groups. Raises XX001 if messages are missing. */
@@ -441,6 +443,9 @@ copy_letters(Copy *copy, const QcGroup *group)
 			int64		created_at;
 
 			qlog_fetch(&letter->loc, &message, &created_at);
+
+			/* The record has the time of the death, so only the id tells that of the push, if there is one. */
+			qlog_copy_keep_times(&message, message.cause == QC_DEAD_UNREADABLE ? created_at : qc_id_time(message.id), created_at);
 			op.dead = (QcDead)
 			{
 				.group = QC_NO_GROUP, .partition = copy_partition_id(copy, letter->target), .position = letter->origin,
@@ -468,7 +473,7 @@ copy_item(Copy *copy, const QcSideItem *item, uint64 new_side, QcRef *hint)
 	qlog_unlock_state();
 	qlog_fetch(&loc, &message, &created_at);
 	op.dedup = copy_has_dedup(copy, item->target, &message);
-	copy_keep_time(&message, created_at);
+	qlog_copy_keep_times(&message, created_at, /* it has not arrived yet */ 0);
 	qlog_copy_message(copy->batch, op, &message);
 }
 

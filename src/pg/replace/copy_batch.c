@@ -8,14 +8,20 @@
 #include "utils/memutils.h"
 
 #include "pg/base/report.h"
+#include "pg/base/settings.h"
 #include "pg/catalog/group_definition.h"
 #include "pg/catalog/lookup.h"
 #include "pg/log/append.h"
 #include "pg/files/disk.h"
+#include "pg/shared/shmem.h"
+#include "pg/shared/snapshot.h"
 
 #include "core/commit/short_records.h"
+#include "core/state/reason.h"
 
 #define SLICE_BYTES (1024 * 1024)
+#define SLICE_REASON_BYTES 8192 /* these fit beside the waiting texts into the smallest buffer of
+								 * reasons */
 
 QlogCopyBatch *
 qlog_copy_begin(const QlogQueue *queue)
@@ -49,17 +55,36 @@ batch_log(const QcOp *ops, uint32 nops)
 	qlog_settle(plan.unsettled, true, 0);
 }
 
+/* Log the effects of a slice. A copy can afford to wait for the checkpoint that makes room for their reasons. */
+static void
+batch_log_effects(QlogCopyBatch *batch)
+{
+	uint32		dropped;
+
+	if (batch->reason_bytes > 0 && qc_reasons_crowded(qlog_state))
+		(void) qlog_checkpoint_now(false);
+	dropped = qlog_state->reasons.dropped;
+	batch_log(batch->effects, batch->neffects);
+	if (batch->reason_bytes == 0 || qlog_state->reasons.dropped == dropped || batch->has_lost_reason)
+		return;
+	batch->has_lost_reason = true;
+	ereport(WARNING,
+			(errcode(ERRCODE_OUT_OF_MEMORY),
+			 errmsg("could not keep the errors of all retrying messages"),
+			 errhint("qlog.state_memory is nearly full. See qlog_health.")));
+}
+
 void
 qlog_copy_submit(QlogCopyBatch *batch)
 {
 	MemoryContext caller = MemoryContextSwitchTo(batch->memory);
 
-	batch_log(batch->effects, batch->neffects);
+	batch_log_effects(batch);
 	batch_log(batch->messages, batch->nmessages);
 	MemoryContextSwitchTo(caller);
 	MemoryContextReset(batch->memory);
 	batch->number++;
-	batch->bytes = batch->weight = batch->neffects = batch->nmessages = 0;
+	batch->bytes = batch->weight = batch->reason_bytes = batch->neffects = batch->nmessages = 0;
 }
 
 /* Count an operation that is about to be added, after logging the slice if it would not fit. */
@@ -67,7 +92,7 @@ static void
 batch_make_room(QlogCopyBatch *batch, uint32 weight)
 {
 	Assert(weight > 0);
-	if (batch->weight + weight > QLOG_COPY_SLICE || batch->bytes >= SLICE_BYTES)
+	if (batch->weight + weight > QLOG_COPY_SLICE || batch->bytes >= SLICE_BYTES || batch->reason_bytes >= SLICE_REASON_BYTES)
 		qlog_copy_submit(batch);
 	batch->weight += weight;
 }
@@ -83,6 +108,30 @@ qlog_copy_effect(QlogCopyBatch *batch, QcEffectKind kind, const void *fixed, uin
 	qc_effect_put(&w, kind, fixed, nitems);
 	batch->effects[batch->neffects++] = (QcOp) {.kind = QC_OP_EFFECT, .effect = w.buf, .effect_len = size};
 	return w;
+}
+
+void
+qlog_copy_cursor(QlogCopyBatch *batch, const QcInheritCursor *cursor, const QcInheritCursorItem *flights, uint32 nflights)
+{
+	QcWriter	w = qlog_copy_effect(batch, QC_EFFECT_INHERIT_CURSOR, cursor, nflights, 1 + nflights);
+
+	for (uint32 i = 0; i < nflights; i++)
+		qc_effect_put_item(&w, QC_EFFECT_INHERIT_CURSOR, &flights[i]);
+	if (cursor->reason.len > 0)
+		batch->reason_bytes += cursor->reason.len + QC_BYTES_REASON_TEXT;
+}
+
+void
+qlog_copy_keep_times(QcMessage *message, int64 pushed_at, int64 arrived_at)
+{
+	QcMessage	timed = *message;
+
+	timed.pushed_at = qc_message_pushed_at(message, pushed_at);
+	timed.attempts = (uint32) qc_message_attempts(message, 0);
+	timed.arrived_at = qc_message_arrived_at(message, arrived_at);
+	timed.flags |= QC_FRAME_IMPORTED;
+	if (qc_record_size(QC_KIND_MESSAGES, 1, qc_frame_size(&timed)) <= qlog_segment_bytes() / 2)
+		*message = timed;
 }
 
 void

@@ -21,6 +21,8 @@ typedef struct QlogCopyBatch
 	uint64		number;			/* of this slice, from 1 */
 	uint32		weight;			/* objects */
 	uint64		bytes;			/* of frames */
+	uint32		reason_bytes;	/* that its effects may add to the buffer of reasons */
+	bool		has_lost_reason;	/* of this slice or an earlier one */
 	uint32		neffects;
 	uint32		nmessages;
 	QcOp		effects[QLOG_COPY_SLICE];
@@ -36,6 +38,15 @@ extern QlogCopyBatch *qlog_copy_begin(const QlogQueue *queue);
  */
 extern QcWriter qlog_copy_effect(QlogCopyBatch *batch, QcEffectKind kind, const void *fixed,
 								 uint32 nitems, uint32 weight);
+
+/* Add the move of a group, with its flights. They all get the move's reason. */
+extern void qlog_copy_cursor(QlogCopyBatch *batch, const QcInheritCursor *cursor, const QcInheritCursorItem *flights, uint32 nflights);
+
+/*
+ * Let a copied message remember when it arrived, and when it was pushed unless it knows that. It goes without these
+ * times if they would make it too large for a log file.
+ */
+extern void qlog_copy_keep_times(QcMessage *message, int64 pushed_at, int64 arrived_at);
 
 /* Give the groups of a successor their definitions, and submit. This must precede their flights, whose attempts are judged by it. */
 extern void qlog_copy_define_groups(QlogCopyBatch *batch, const QlogQueue *successor);

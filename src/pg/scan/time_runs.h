@@ -39,7 +39,7 @@ extern void qlog_time_runs_init(void *block, bool fresh);
 static inline int64
 qlog_time_of(QlogOrder order, const QcMessage *message, int64 created_at)
 {
-	return order == QLOG_BY_PUSH ? qc_message_pushed_at(message, created_at) : created_at;
+	return order == QLOG_BY_PUSH ? qc_message_pushed_at(message, created_at) : qc_message_arrived_at(message, created_at);
 }
 
 /* Return what has been checked, which may be nothing. */
