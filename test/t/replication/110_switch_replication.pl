@@ -46,7 +46,7 @@ history(q{
 	select queue_nack(:l, :'later', '1 h');
 	select queue_nack(:l);
 	select queue_reject(lease_id) from queue_pop(Q, 1, 'audit', 'p1');
-	select queue_seek(Q, 'audit', 'p1', 0);
+	select queue_seek(Q, 'audit', partition => 'p1', to_position => 0, force => true);
 	begin; select count(*) from queue_pop(Q, 2, partition => 'p2'); rollback;
 	select queue_push(Q, g::text, 'late', 'delayed ' || g, delay => (9 - g) * interval '1 h') from generate_series(1, 3) g;
 	select queue_subscribe(Q, 'idle'), queue_subscribe(Q, 'timed', '2020-01-01');
