@@ -361,7 +361,7 @@ sim_group_definition(const QcState *st, const QcGroup *group)
 
 /* Where the group begins in a partition: the first message that was pushed at this time or later. */
 static bool
-find_position(SimProc *p, uint64_t id, int64_t time, uint64_t * position)
+find_position(SimProc *p, uint64_t id, int64_t time, uint64_t *position)
 {
 	QcState    *st = p->server->st;
 	QcPartition *partition = qc_partition_by_id(st, id);
@@ -394,7 +394,7 @@ find_position(SimProc *p, uint64_t id, int64_t time, uint64_t * position)
 
 /* Log where the group begins in these partitions. */
 static void
-log_found(SimProc *p, const QcSeek * seek, const QcSeekItem * items, uint32_t n)
+log_found(SimProc *p, const QcSeek *seek, const QcSeekItem *items, uint32_t n)
 {
 	size_t		size = qc_effect_size(QC_EFFECT_SEEK, seek, n);
 	QcSmallPlan *small = sim_arena_take(&p->arena, sizeof(QcSmallPlan));

@@ -96,7 +96,7 @@ sim_trace(const SimOracle *o, const char *format,...)
 
 /* Room for one more item. */
 static void *
-grow(void *array, uint32_t * cap, uint32_t count, size_t size)
+grow(void *array, uint32_t *cap, uint32_t count, size_t size)
 {
 	if (count < *cap)
 		return array;
@@ -619,7 +619,7 @@ sim_oracle_pops(SimOracle *o)
 
 bool
 sim_oracle_popped(SimOracle *o, const SimSeen *seen, uint32_t n, uint64_t moment, int64_t now,
-				  uint32_t * out, uint32_t * lease)
+				  uint32_t *out, uint32_t *lease)
 {
 	uint64_t	told = o->clock++;
 
@@ -883,7 +883,7 @@ is_expected(const SimOracle *o, const SimMessage *m, uint32_t group)
 }
 
 void
-sim_oracle_expected(const SimOracle *o, uint8_t * expected)
+sim_oracle_expected(const SimOracle *o, uint8_t *expected)
 {
 	for (uint32_t i = 0; i < o->nmessages; i++)
 	{

@@ -358,7 +358,7 @@ typedef struct SimView
 	const SimSeen *messages;
 	uint32_t	nareas;
 	const SimArea *areas;
-	const		uint8_t *rows;	/* per transaction: its row is in the table */
+	const uint8_t *rows;		/* per transaction: its row is in the table */
 	bool		machine_lived;	/* only the processes died: everything told was in the files */
 	bool		lossy;			/* a copy: what did not change tables may be missing, even if told */
 } SimView;
@@ -411,7 +411,7 @@ extern uint64_t sim_oracle_pops(SimOracle *o);
 
 /* Delivered to their group at `now`, taken at this moment: numbers of the messages are put into out; *lease numbers the delivery. */
 extern bool sim_oracle_popped(SimOracle *o, const SimSeen *seen, uint32_t n, uint64_t moment, int64_t now,
-							  uint32_t * out, uint32_t * lease);
+							  uint32_t *out, uint32_t *lease);
 
 /* The lease runs until then, or has ended as far as these messages are concerned. */
 extern void sim_oracle_lease(SimOracle *o, uint32_t lease, int64_t until);
@@ -453,7 +453,7 @@ extern void sim_oracle_crashed(SimOracle *o);
 extern bool sim_oracle_recovered(SimOracle *o, const SimView *view);
 
 /* Messages that must be delivered: expected[m] = 1 when message m is there and some group without a pause has not done it. */
-extern void sim_oracle_expected(const SimOracle *o, uint8_t * expected);
+extern void sim_oracle_expected(const SimOracle *o, uint8_t *expected);
 
 /* Does the group pass over the message, as it stands? */
 typedef enum SimPass

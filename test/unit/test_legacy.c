@@ -161,7 +161,7 @@ test_epoch_gets_its_entry(void)
 	QcEntry		entry;
 	QcEffect	effect = {0};
 	uint64_t	log = 0;
-	const		uint8_t *part;
+	const uint8_t *part;
 	uint32_t	size;
 
 	qc_legacy_epoch_carry(&stashed, carried);

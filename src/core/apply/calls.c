@@ -63,7 +63,7 @@ qc_calls_exempt_append(QcState *st, const QcApply *apply, QcPartition *partition
 void
 qc_calls_apply_exempt(QcState *st, const QcEffect *effect)
 {
-	const		QcExempt *name = &effect->u.exempt;
+	const QcExempt *name = &effect->u.exempt;
 	QcCall	   *call = qc_apply_find_queue(st, name->queue) == NULL ? NULL : qc_call_find(st, name->queue, name->partition, name->called_at);
 
 	for (uint32_t i = 0; call != NULL && i < effect->nitems; i++)

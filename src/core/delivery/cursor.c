@@ -63,7 +63,7 @@ cursor_drop_flight(QcState *st, QcCursor *cursor, QcFlight *flight)
 }
 
 bool
-qc_cursor_sweep(QcState *st, QcCursor *cursor, uint32_t * budget)
+qc_cursor_sweep(QcState *st, QcCursor *cursor, uint32_t *budget)
 {
 	qc_assert_exclusive(st);
 	qc_partition_touch(st, QC_AT(st, QcPartition, cursor->partition));

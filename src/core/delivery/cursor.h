@@ -37,7 +37,7 @@ extern void qc_cursor_void(QcState *st, QcCursor *cursor, uint64_t first, uint32
  * Free up to *budget flights of a cursor that goes away, and count them off; true if none is left.
  * Emptied leases end.
  */
-extern bool qc_cursor_sweep(QcState *st, QcCursor *cursor, uint32_t * budget);
+extern bool qc_cursor_sweep(QcState *st, QcCursor *cursor, uint32_t *budget);
 
 /* Free a cursor that qc_cursor_sweep has just found empty. */
 extern void qc_cursor_free(QcState *st, QcCursor *cursor);

@@ -35,7 +35,7 @@ qc_exempt_count_purges(const QcState *st, const QcPartition *partition, const Qc
 
 /* Count such flights in [*from, end), and move *from behind them. */
 static uint32_t
-exempt_count_range(const QcState *st, const QcCursor *cursor, uint64_t * from, uint64_t end)
+exempt_count_range(const QcState *st, const QcCursor *cursor, uint64_t *from, uint64_t end)
 {
 	uint32_t	n = 0;
 

@@ -699,7 +699,7 @@ purge_list_pendings(const QcState *st, const QcPartition *partition, QcWriter *w
 }
 
 void
-qc_purge_put(QcState *st, const QcQueue *queue, const QcPurge * purge, QcWriter *w)
+qc_purge_put(QcState *st, const QcQueue *queue, const QcPurge *purge, QcWriter *w)
 {
 	const QcUnsettled *request = qc_unsettled_by_seq(st, purge->entry);
 	const QcPartition *partition = purge->partition == 0 ? NULL : qc_resident_by_id(st, purge->partition);

@@ -121,7 +121,7 @@ extern bool qc_purge_under_way(const QcState *st, const QcPartition *partition);
  * Encode the effect for a purge that happens now: it lists the joint entries with messages in the
  * queue that are not decided, at most two for each transaction that is committing.
  */
-extern void qc_purge_put(QcState *st, const QcQueue *queue, const QcPurge * purge, QcWriter *w);
+extern void qc_purge_put(QcState *st, const QcQueue *queue, const QcPurge *purge, QcWriter *w);
 
 /* Count the messages that a purge would now take from the group that would lose most. */
 extern uint64_t qc_purge_count_queue(QcState *st, const QcQueue *queue, int64_t now);

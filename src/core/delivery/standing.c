@@ -35,7 +35,7 @@ qc_group_lacks(QcState *st, const QcPartition *partition, const QcGroup *group)
 }
 
 bool
-qc_group_start(const QcGroup *group, const QcPartition *partition, uint64_t * position)
+qc_group_start(const QcGroup *group, const QcPartition *partition, uint64_t *position)
 {
 	switch (group->start)
 	{
@@ -126,7 +126,7 @@ qc_group_place(QcState *st, QcGroup *group, QcPartition *partition, uint64_t pos
 }
 
 QcCursor *
-qc_group_cursor(QcState *st, QcGroup *group, QcPartition *partition, bool credited, uint32_t * used)
+qc_group_cursor(QcState *st, QcGroup *group, QcPartition *partition, bool credited, uint32_t *used)
 {
 	QcCursor   *cursor = qc_cursor_of(st, partition, group);
 	uint64_t	position;
@@ -223,7 +223,7 @@ qc_group_skip(QcState *st, QcGroup *group, QcPartition *partition, uint64_t end)
 }
 
 uint32_t
-qc_group_scan(QcState *st, QcGroup *group, uint64_t asked[QC_POP_UNSCANNED_MAX], uint32_t * nasked)
+qc_group_scan(QcState *st, QcGroup *group, uint64_t asked[QC_POP_UNSCANNED_MAX], uint32_t *nasked)
 {
 	QcPartition *partition = QC_AT(st, QcPartition, group->scan);
 	QcRef		held = 0;		/* first partition that must be searched */
@@ -265,7 +265,7 @@ standing_find_estimate(const QcState *st, const QcQueue *queue)
 }
 
 QcStatus
-qc_group_next_estimate(QcState *st, uint64_t * queue_id, uint64_t * group_id)
+qc_group_next_estimate(QcState *st, uint64_t *queue_id, uint64_t *group_id)
 {
 	qc_assert_exclusive(st);
 	if (*queue_id == 0 && st->estimates == QC_ESTIMATES_SEEN)

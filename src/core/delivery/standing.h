@@ -23,7 +23,7 @@ extern bool qc_group_lacks(QcState *st, const QcPartition *partition, const QcGr
  * Set *position to where the start rule puts a group that lacks a cursor. Returns false if that
  * requires a search of the messages' timestamps.
  */
-extern bool qc_group_start(const QcGroup *group, const QcPartition *partition, uint64_t * position);
+extern bool qc_group_start(const QcGroup *group, const QcPartition *partition, uint64_t *position);
 
 /*
  * Count the cursors that a push to the partition would make now. Groups that are not live yet
@@ -47,7 +47,7 @@ extern bool qc_group_place(QcState *st, QcGroup *group, QcPartition *partition, 
  * there is no credit. *used is 1 if a cursor had to be allocated, otherwise 0.
  */
 extern QcCursor *qc_group_cursor(QcState *st, QcGroup *group, QcPartition *partition, bool credited,
-								 uint32_t * used);
+								 uint32_t *used);
 
 /* Before a push, place the cursors that live groups lack, unless their rule requires a search. */
 extern void qc_groups_follow(QcState *st, QcPartition *partition, bool credited);
@@ -68,7 +68,7 @@ extern void qc_group_skip(QcState *st, QcGroup *group, QcPartition *partition, u
  * searched. The scan does not pass these until they are placed (QC_SEEK_FOUND).
  */
 extern uint32_t qc_group_scan(QcState *st, QcGroup *group, uint64_t asked[QC_POP_UNSCANNED_MAX],
-							  uint32_t * nasked);
+							  uint32_t *nasked);
 
 /* Is the group's lag only an upper bound, because its rule may skip some unscanned messages? */
 static inline bool
@@ -83,6 +83,6 @@ qc_group_estimates(const QcGroup *group)
  * QC_END with *queue_id reset to 0. After a whole walk that met no such group, calls return QC_END
  * at once until one is made. Only one process may walk, and it holds the lock exclusively.
  */
-extern QcStatus qc_group_next_estimate(QcState *st, uint64_t * queue_id, uint64_t * group_id);
+extern QcStatus qc_group_next_estimate(QcState *st, uint64_t *queue_id, uint64_t *group_id);
 
 #endif							/* QC_DELIVERY_STANDING_H */

@@ -21,7 +21,7 @@
 
 /* Was this decision made in the server's history? */
 static bool
-decide_in_history(const QcRecovery *rc, const QcEffect *effect, const QcDecisionItem * item)
+decide_in_history(const QcRecovery *rc, const QcEffect *effect, const QcDecisionItem *item)
 {
 	const QcRecoverHooks *hooks = &rc->r->hooks;
 
@@ -221,7 +221,7 @@ decide_sort_proven(QcDecisions *decisions)
 
 /* The list may be as long as the stash, so only its new end is examined. */
 QcStatus
-qc_decisions_ordered(QcRecovery *rc, QcDecisionItem * items, uint32_t max, uint32_t * n, QcError *err)
+qc_decisions_ordered(QcRecovery *rc, QcDecisionItem *items, uint32_t max, uint32_t *n, QcError *err)
 {
 	QcState    *st = rc->r->st;
 	const QcUnsettled *unsettled = NULL;

@@ -170,7 +170,7 @@ live_must_rouse(QcState *st, uint64_t id)
 
 /* Rouse the partitions that the first of these records need. Returns false if that fails. */
 static bool
-live_rouse(QcState *st, const uint8_t * entries, uint32_t n)
+live_rouse(QcState *st, const uint8_t *entries, uint32_t n)
 {
 	QcRoom		room = {.urgency = QC_URGENCY_ADDS, .waits = true};
 	QcSleepers	sleepers = {0};
@@ -215,7 +215,7 @@ live_judge_record(Judge *j, const QcIdxEntry *entry)
 }
 
 uint32_t
-qc_live_judge(QcState *st, const uint8_t * entries, uint32_t n, int64_t now, uint8_t * answers,
+qc_live_judge(QcState *st, const uint8_t *entries, uint32_t n, int64_t now, uint8_t *answers,
 			  uint32_t budget)
 {
 	Judge		j = {.st = st, .now = now};

@@ -32,7 +32,7 @@ sleep_chunk_before(const QcState *st, QcRef ref, uint64_t id)
 static const QcTreeKind chunk_tree = {offsetof(QcSleepChunk, tree), sleep_compare, sleep_chunk_before};
 
 static void
-sleep_set_bit(uint64_t * bits, uint64_t id, bool on)
+sleep_set_bit(uint64_t *bits, uint64_t id, bool on)
 {
 	uint64_t   *word = &bits[id % QC_CHUNK_IDS / 64];
 
@@ -41,7 +41,7 @@ sleep_set_bit(uint64_t * bits, uint64_t id, bool on)
 
 /* Return the first set bit at or above `from`, or QC_CHUNK_IDS. */
 static uint32_t
-sleep_next_bit(const uint64_t * bits, uint32_t from)
+sleep_next_bit(const uint64_t *bits, uint32_t from)
 {
 	for (; from < QC_CHUNK_IDS; from = (from / 64 + 1) * 64)
 	{
@@ -103,11 +103,11 @@ qc_sleeper_after(QcState *st, const QcQueue *queue, uint64_t after)
 }
 
 bool
-qc_sleeper_seek(QcState *st, const QcQueue *queue, const QcGroup *group, uint64_t * id, bool backward)
+qc_sleeper_seek(QcState *st, const QcQueue *queue, const QcGroup *group, uint64_t *id, bool backward)
 {
 	QcRef		below;
 	const QcSleepChunk *chunk = QC_AT(st, QcSleepChunk, qc_tree_seek(st, &chunk_tree, queue->chunks, *id, &below));
-	const		uint64_t *bits;
+	const uint64_t *bits;
 	uint64_t	last;
 
 	if (backward && (chunk == NULL || chunk->first > *id))
@@ -374,7 +374,7 @@ qc_sleep_leave(QcState *st, uint64_t id)
 
 /* Side queues never sleep, so the fields that can only name one are left out. */
 bool
-qc_effect_partition(const QcEffect *effect, uint32_t i, uint64_t * id)
+qc_effect_partition(const QcEffect *effect, uint32_t i, uint64_t *id)
 {
 	switch (effect->kind)
 	{

@@ -102,7 +102,10 @@ qlog_group_definition(uint64 queue, QlogName name)
 {
 	const QlogGroupChange *newest = qlog_stage_find_group(queue, name);
 
-	/* Each change but a seek decides the whole definition, so the earlier ones need not be followed. */
+	/*
+	 * Each change but a seek decides the whole definition, so the earlier ones need not be
+	 * followed.
+	 */
 	List	   *definitions = newest != NULL && newest->kind != QLOG_GROUP_SOUGHT ? definitions_follow(NIL, newest) : qlog_group_definitions(queue);
 
 	return qlog_group_definitions_entry(&definitions, pnstrdup(name.text, name.len));

@@ -30,7 +30,7 @@ longer_form_check_execute(Form_pg_proc routine)
 }
 
 static void
-longer_form_check_signature(Oid schema, const char *name, const Oid * types, int nargs)
+longer_form_check_signature(Oid schema, const char *name, const Oid *types, int nargs)
 {
 	HeapTuple	released = SearchSysCache3(PROCNAMEARGSNSP, CStringGetDatum(name), PointerGetDatum(buildoidvector(types, nargs)),
 										   ObjectIdGetDatum(schema));

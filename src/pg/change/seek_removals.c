@@ -22,7 +22,7 @@ typedef struct SeekScope
 
 /* Order scopes by queue and group. A group's seek in all partitions comes before its other seeks. */
 static int
-seek_compare_scopes(const ListCell * a, const ListCell * b)
+seek_compare_scopes(const ListCell *a, const ListCell *b)
 {
 	const SeekScope *x = lfirst(a);
 	const SeekScope *y = lfirst(b);
@@ -102,7 +102,7 @@ seek_scope_covers(const SeekScope *outer, const SeekScope *inner)
 }
 
 bool
-qlog_seek_scopes_cover(const List * scopes, uint64 queue, uint64 group, uint64 partition)
+qlog_seek_scopes_cover(const List *scopes, uint64 queue, uint64 group, uint64 partition)
 {
 	for (int i = 0; i < list_length(scopes); i++)
 	{

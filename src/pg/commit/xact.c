@@ -105,7 +105,7 @@ xact_dropped_queues(void)
 }
 
 static bool
-xact_ids_contain(const uint64 * ids, uint32 n, uint64 id)
+xact_ids_contain(const uint64 *ids, uint32 n, uint64 id)
 {
 	return n > 0 && bsearch(&id, ids, n, sizeof(uint64), qc_compare_u64) != NULL;
 }
@@ -154,7 +154,7 @@ xact_has_surviving_op(void)
 
 /* Copy the operations of the transaction's only entry, or of its first part, into an array. */
 static QcOp *
-xact_first_entry_ops(size_t * nops)
+xact_first_entry_ops(size_t *nops)
 {
 	QcOp	   *ops = NULL;
 	uint32		max = 0;
@@ -166,7 +166,7 @@ xact_first_entry_ops(size_t * nops)
 
 		if (!qlog_staged_survives(staged) || (in_parts && !qlog_parts_first(staged)))
 			continue;
-		ops = qlog_stage_grow(ops, (uint32) * nops, &max, sizeof(QcOp), Min(qlog_stage.nops, QLOG_PART_WEIGHT));
+		ops = qlog_stage_grow(ops, (uint32) *nops, &max, sizeof(QcOp), Min(qlog_stage.nops, QLOG_PART_WEIGHT));
 		ops[(*nops)++] = staged->op;
 	}
 	return ops;

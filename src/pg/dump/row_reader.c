@@ -334,7 +334,10 @@ qlog_read_message_row(const TupleTableSlot *row, QlogRestoredQueue *queue, QlogS
 	if (arrived_at != 0 && message->state == QLOG_SPOOLED_DELAYED)
 		qlog_restoring_refuse("A delayed message cannot have the field \"arrived_at\".");
 
-	/* Most messages enter their partition with their push. A dead letter of an older dump dies now. */
+	/*
+	 * Most messages enter their partition with their push. A dead letter of an older dump dies
+	 * now.
+	 */
 	if (arrived_at == 0 && message->state == QLOG_SPOOLED_READY)
 		arrived_at = message->frame.pushed_at;
 	qlog_copy_keep_times(&message->frame, message->frame.pushed_at, arrived_at);

@@ -363,7 +363,10 @@ qlog_write_dead_row(QlogDumpRows *rows, const QlogDumpMessage *message, QlogName
 	StringInfo	groups = row_open_object();
 	int64		died_at = qc_message_arrived_at(frame, message->created_at);
 
-	/* The record has the time of the death, so only the id tells that of the push, if there is one. */
+	/*
+	 * The record has the time of the death, so only the id tells that of the push, if there is
+	 * one.
+	 */
 	int64		pushed_at = qc_message_pushed_at(frame, frame->cause == QC_DEAD_UNREADABLE ? died_at : qc_id_time(frame->id));
 	Row			row;
 

@@ -84,7 +84,7 @@ qlog_holder_describe(QlogHolder *holder, uint64 group, const QcFlight *flight, i
 }
 
 void
-qlog_copy_init(QlogCopy *copy, uint64 queue, uint64 partition, uint64 position, const uint8 * id)
+qlog_copy_init(QlogCopy *copy, uint64 queue, uint64 partition, uint64 position, const uint8 *id)
 {
 	memset(copy, 0, offsetof(QlogCopy, holders));
 	copy->queue = queue;
@@ -308,7 +308,7 @@ copies_note(void *context, const QlogLocation *loc, const QcMessage *message)
 }
 
 static int
-copies_compare(const ListCell * a, const ListCell * b)
+copies_compare(const ListCell *a, const ListCell *b)
 {
 	const QlogCopy *x = lfirst(a);
 	const QlogCopy *y = lfirst(b);
@@ -329,7 +329,7 @@ qlog_copy_is_in_transit(const QlogCopy *copy)
 
 /* Look at all copies in one hold, so that a move shows in both of its places or in neither. */
 static void
-copies_look(List * copies)
+copies_look(List *copies)
 {
 	QlogPause	pause = {0};
 	ListCell   *cell;
@@ -353,7 +353,7 @@ copies_look(List * copies)
 
 /* A copy that some group has finished may have moved between the search and the look. So search until nothing new turns up. */
 static List *
-copies_find(uint64 queue, uint64 log, const uint8 * id, uint64 number)
+copies_find(uint64 queue, uint64 log, const uint8 *id, uint64 number)
 {
 	Lookup		lookup = {queue, NIL};
 
@@ -375,7 +375,7 @@ copies_find(uint64 queue, uint64 log, const uint8 * id, uint64 number)
 }
 
 List *
-qlog_copies(uint64 queue, uint64 log, const uint8 * id)
+qlog_copies(uint64 queue, uint64 log, const uint8 *id)
 {
 	return copies_find(queue, log, id, 0);
 }
@@ -406,7 +406,7 @@ qlog_copies_may_move(uint64 id)
 
 /* An ack overrides every request, and so does a reject unless the request came after it. */
 QlogFate
-qlog_copy_fate(uint64 queue, const uint8 * id, const QlogLocation *loc, const QlogHolder *holder, uint32 before, int64 * due)
+qlog_copy_fate(uint64 queue, const uint8 *id, const QlogLocation *loc, const QlogHolder *holder, uint32 before, int64 *due)
 {
 	const QlogFinish *request;
 

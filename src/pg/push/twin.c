@@ -183,7 +183,7 @@ qlog_twin_is_spent(uint64 queue, const QcDedupCell *twin)
 
 /* The id of a message with a dedup id names its pusher. Without that, a role with only push could empty the queue. */
 static void
-twin_check_pusher(const QlogDedup *dedup, const QcMessage *message, const uint8 * id)
+twin_check_pusher(const QlogDedup *dedup, const QcMessage *message, const uint8 *id)
 {
 	if (!OidIsValid(dedup->replacer) ||
 		has_privs_of_role(dedup->replacer, qlog_uuid_pusher(id, message->dedup_id, message->dedup_len)))
@@ -283,7 +283,7 @@ qlog_twin_get_replacer(uint32 number, QlogDedup *dedup)
 }
 
 void
-qlog_twin_check_replacer(const QlogDedup *dedup, const uint8 * id)
+qlog_twin_check_replacer(const QlogDedup *dedup, const uint8 *id)
 {
 	QcOp		op;
 	QcReader	r;

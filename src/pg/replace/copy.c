@@ -444,7 +444,10 @@ copy_letters(Copy *copy, const QcGroup *group)
 
 			qlog_fetch(&letter->loc, &message, &created_at);
 
-			/* The record has the time of the death, so only the id tells that of the push, if there is one. */
+			/*
+			 * The record has the time of the death, so only the id tells that of the push, if
+			 * there is one.
+			 */
 			qlog_copy_keep_times(&message, message.cause == QC_DEAD_UNREADABLE ? created_at : qc_id_time(message.id), created_at);
 			op.dead = (QcDead)
 			{

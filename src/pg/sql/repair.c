@@ -439,7 +439,10 @@ repair_run_steps(Repair *repair)
 		qlog_append_flush(repair->seq);
 	QLOG_STOP("repair-after-lost");
 
-	/* No entry says that a log has left its file, so even a checkpoint at the newest seq may be too old. */
+	/*
+	 * No entry says that a log has left its file, so even a checkpoint at the newest seq may be
+	 * too old.
+	 */
 	(void) qlog_checkpoint_now(false);
 	repair_await_low_water(qlog_newest_seq());
 	QLOG_STOP("repair-after-floor");
@@ -484,7 +487,10 @@ qlog_repair(PG_FUNCTION_ARGS)
 	is_refilled = (repair.verify.nfindings > 0 || repair.verify.nmissing > 0) && repair_from_wal(&repair);
 	has_left_file = !repair.dry_run && qlog_log_restore_room(repair.queue.log);
 
-	/* The checkpoint and its snapshots still expect a file that the log has left, even if no message was in it. */
+	/*
+	 * The checkpoint and its snapshots still expect a file that the log has left, even if no
+	 * message was in it.
+	 */
 	if (!repair.dry_run && (damaged || has_left_file || repair.verify.nfindings > 0 || repair.verify.nmissing > 0))
 		repair_run_steps(&repair);
 	else

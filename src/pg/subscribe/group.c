@@ -214,7 +214,7 @@ group_stage_seek_all(const QlogLockedGroup *group, const GroupStart *place)
  * partition of this name. Takes the state lock in shared mode.
  */
 static uint64
-group_partition_bounds(const QlogLockedGroup *group, QlogName name, uint64 * low, uint64 * high)
+group_partition_bounds(const QlogLockedGroup *group, QlogName name, uint64 *low, uint64 *high)
 {
 	const QlogQueue *queue = &group->queue;
 	QcPartition *partition;

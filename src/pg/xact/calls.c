@@ -189,7 +189,7 @@ calls_take_slice(QcCall *call, QcExemptItem items[QC_WALK_SLICE])
 
 /* Log exemptions, in an entry that precedes the commit record in the WAL. Returns its seq. */
 static uint64
-calls_log_slice(const QcCall *call, const QcExemptItem * items, uint32 n)
+calls_log_slice(const QcCall *call, const QcExemptItem *items, uint32 n)
 {
 	QcExempt	exempt = {.queue = call->queue, .partition = call->partition, .called_at = call->at};
 	size_t		size = qc_effect_size(QC_EFFECT_EXEMPT, &exempt, n);
