@@ -1,6 +1,48 @@
 -- qlog 3.0 to 4.0. A new installation runs qlog--4.0.sql instead, and both must leave the same objects.
 \echo Use "ALTER EXTENSION qlog UPDATE" to load this file. \quit
 
+-- The database may have functions of its own with the signatures that version 4.0 adds.
+DO $$
+DECLARE
+    place text := pg_catalog.concat(pg_catalog.quote_ident(pg_catalog.current_schema()), '.');
+    script_path text := pg_catalog.current_setting('search_path');
+    added text;
+    names text[];
+    clashes text[];
+    other regprocedure;
+BEGIN
+    FOREACH added IN ARRAY ARRAY[
+        'queue_seek(text, text, boolean, bigint, timestamptz, boolean, text)']
+    LOOP
+        names := pg_catalog.array_append(names, pg_catalog.split_part(added, '(', 1));
+        CONTINUE WHEN pg_catalog.to_regprocedure(place || added) IS NULL;
+        clashes := pg_catalog.array_append(clashes, place || added);
+    END LOOP;
+
+    -- Other roles may have put functions and operators into the extension's schema.
+    SET LOCAL search_path = pg_catalog, pg_temp;
+    IF clashes IS NOT NULL THEN
+        RAISE duplicate_object USING
+            MESSAGE = 'qlog 4.0 needs names that other objects have: '
+                || array_to_string(clashes, ', '),
+            HINT = 'Rename these objects or move them to another schema, and run the update again.';
+    END IF;
+    FOR other IN
+        SELECT p.oid::regprocedure FROM pg_proc AS p
+        WHERE proname = ANY (names) AND NOT EXISTS (
+            SELECT FROM pg_depend AS d
+            JOIN pg_extension AS e ON (e.tableoid, e.oid) = (d.refclassid, d.refobjid)
+            WHERE (d.classid, d.objid, d.deptype) = (p.tableoid, p.oid, 'e')
+                AND e.extname IN ('qlog', 'qlog_jobs', 'qlog_router'))
+        ORDER BY p.oid
+    LOOP
+        RAISE WARNING 'qlog 4.0 adds a routine with the same name as %', other
+        USING DETAIL = 'A call whose arguments have no types may now find the routine of qlog.',
+              HINT = 'Cast the arguments of such calls, or rename your routine.';
+    END LOOP;
+    PERFORM set_config('search_path', script_path, true);
+END $$;
+
 
 ---- A worker can see how many leases of a job have expired in a row
 
