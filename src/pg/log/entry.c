@@ -61,12 +61,17 @@ entry_register(void)
 static void
 entry_brake(void)
 {
-	for (uint32 ms = 0; ms < pg_atomic_read_u32(&qlog_shared->brake_ms); ms++)
+	int64		began;
+
+	if (pg_atomic_read_u32(&qlog_shared->brake_ms) == 0)
+		return;
+	began = qlog_monotonic();
+	do
 	{
 		QLOG_STOP("braked");
 		qlog_pause_briefly(1000, QLOG_WAIT_EVENT("QlogCheckpoint"));
 		CHECK_FOR_INTERRUPTS();
-	}
+	} while ((qlog_monotonic() - began) / 1000 < pg_atomic_read_u32(&qlog_shared->brake_ms));
 }
 
 /*

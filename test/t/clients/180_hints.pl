@@ -68,7 +68,7 @@ is(told(q{select queue_set('q', 'delay', '0')}), '', 'zero needs no unit');
 # Too few workers, and too little memory for the state that exists.
 $node->sql(q{select count(queue_push('big', '1', delay => '1 day')) from generate_series(1, 60000)});
 restart_with('max_worker_processes = 0');
-my ($workers) = told('table qlog_queues') =~ /HINT:  Raise "max_worker_processes" to (\d+).*order of "shared_preload_libraries"/;
+my ($workers) = told(q{set qlog.recovery_wait = '10 ms'; table qlog_queues}) =~ /HINT:  Raise "max_worker_processes" to (\d+).*order of "shared_preload_libraries"/;
 restart_with("max_worker_processes = $workers", "qlog.state_memory = '4MB'");
 my ($size) = told('table qlog_queues') =~ /it is 4096 kB, .* last ran with (\d+ kB).*HINT:  Set "qlog.state_memory" back/s;
 is($size, '24576 kB', 'a start with too little memory names a size');

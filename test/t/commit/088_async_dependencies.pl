@@ -15,7 +15,8 @@ $node->sql('create table t(n int)');
 # Nobody flushes the WAL or the log but who commits.
 sub quiet
 {
-	$node->sql('select 1');
+	# The guards stay on duty for three seconds after the last work.
+	$node->advance_clock('3 s');
 	$node->freeze_idle_guards;
 	$node->freeze($_) foreach 'walwriter', 'qlog checkpointer';
 	return;

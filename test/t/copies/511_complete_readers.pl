@@ -32,7 +32,7 @@ my @changes = (
 	[ "select queue_set('Q', 'replication', 'wal')", 40001 ],
 	[ "select pgmq.drop_queue('Q')", 40001 ],
 	[ "select queue_unsubscribe('Q', '', force => true)", 40001, queue_peek => 300 ],
-	[ "select queue_seek('Q', '', to_time => '-infinity')", 40001, queue_peek => 300 ],
+	[ "select queue_seek('Q', '', to_time => '-infinity', force => true)", 40001, queue_peek => 300 ],
 	[ "select queue_subscribe('Q', 'g'), queue_set('Q', 'ordered', 'true'), queue_pause('Q', 'both'), qlog_checkpoint()" ],
 	[ "update qlog_messages set visible_at = now() + '2 days' where queue = 'Q' and state = 'delayed'" ],
 	[ "update qlog_messages set visible_at = now() + '2 days' where queue = 'Q' and state = 'ready'", undef, qlog_delayed_messages => 600 ]);

@@ -16,6 +16,21 @@ my $node = QlogNode->started('main',
 	conf => [ "qlog.sweep_naptime = '1s'", "qlog.checkpoint_timeout = '200ms'", "statement_timeout = '60s'", 'autovacuum = off' ]);
 my $log_directory = $node->data_dir . '/qlog';
 
+sub sweep { return $node->advance_clock('1 s')->run_duty('sweeper') }
+
+# Files go after a sweep, a checkpoint and a pass of reclaim.
+sub await_logs
+{
+	my ($count) = @_;
+
+	return $node->wait_until(
+		sub {
+			$node->advance_clock('10 s')->run_duty('sweeper')->run_duty('checkpointer')->run_duty('reclaim');
+			return $node->sql(q{select count(*) from pg_ls_dir('qlog/qlog') f where f ~ '^q[1-9]'}) == $count;
+		},
+		"$count logs");
+}
+
 # Names of the directories of queues' logs.
 sub logs
 {
@@ -58,7 +73,7 @@ is(in_database('a2', "select count(*) from queue_peek('same', batch => 100)"), '
 # DROP DATABASE takes the queues along, and their files soon after.
 $node->sql('drop database a2');
 $node->sql('drop database copy');
-$node->poll_sql("select count(*) = 7 from pg_ls_dir('qlog/qlog') f where f ~ '^q[1-9]'");
+await_logs(7);
 pass('the files of a dropped database go');
 my $timer = IPC::Run::timer(60);
 my ($in, $out) = ("select pg_backend_pid();\n", '');
@@ -68,7 +83,7 @@ isnt($node->psql('postgres', 'drop database b'), 0, 'a database somebody is conn
 is(in_database('b', "select count(*) from queue_peek('same', batch => 100)"), '10', 'with its queues');
 $node->sql('drop database b with (force)');
 $session->kill_kill;
-$node->poll_sql("select count(*) = 5 from pg_ls_dir('qlog/qlog') f where f ~ '^q[1-9]'");
+await_logs(5);
 pass('DROP DATABASE FORCE takes the queues along');
 $node->sql('create database b');
 in_database('b', 'create extension qlog');
@@ -79,12 +94,12 @@ in_database('c', "create schema s; alter extension qlog set schema s");
 in_database('c', 'begin; drop schema s cascade; rollback');
 is(in_database('c', 'select count(*) from s.qlog_queues'), '2', 'a rolled back DROP SCHEMA leaves the queues');
 in_database('c', 'drop schema s cascade');
-$node->poll_sql("select count(*) = 3 from pg_ls_dir('qlog/qlog') f where f ~ '^q[1-9]'");
+await_logs(3);
 pass('DROP SCHEMA CASCADE takes them along');
 in_database('c', "create extension qlog; begin; select queue_create('new'); drop extension qlog; create extension qlog; select queue_create('new'); commit");
 is(in_database('c', 'select string_agg(queue, \',\') from qlog_queues'), 'new', 'DROP EXTENSION drops what its own transaction has made');
 in_database('c', 'drop extension qlog');
-$node->poll_sql("select count(*) = 3 from pg_ls_dir('qlog/qlog') f where f ~ '^q[1-9]'");
+await_logs(3);
 
 # Where the extension is not installed nothing is different.
 $node->sql('create role plain_role; create database plain');
@@ -114,13 +129,12 @@ is($node->sql("select owner, acl from qlog_queues where queue = 'owned'"), 'post
 is($node->sql("select owner, acl from qlog_queues where queue = 'granted'"), 'postgres|{postgres=arw/postgres}', 'a role that is gone has no privilege any more');
 is($node->sql("select options from qlog_queues where queue = 'owned'"), '{"lease": "300 s", "retry_limit": 12}', 'nothing else has changed');
 is($node->sql("select count(*) from queue_peek('owned')"), '1', 'messages stay');
-$node->poll_sql("select count(*) = 3 from pg_ls_dir('qlog/qlog') f where f ~ '^q[1-9]'");
+await_logs(3);
 pass('queues of a database that is gone are dropped');
 is($node->sql("select queue, options, owner, acl from qlog_queues where queue = 'home'"), $before, 'others are not touched');
 
 # The sweeper reports at the end of its work, which it does not sync.
-my $passes = $node->sql("select passes from qlog_stat_workers where role = 'sweeper'");
-$node->poll_sql("select passes > $passes from qlog_stat_workers where role = 'sweeper'");
+sweep();
 $node->sql('select qlog_checkpoint()');
 my $text = PostgreSQL::Test::Utils::slurp_file($node->logfile);
 like($text, qr/dropped 2 queues of the database with OID/, 'the log says so');
@@ -130,8 +144,7 @@ like($text, qr/took the role with OID \d+, which does not exist any more, out of
 $node->kill9_everything;
 $node->start;
 is($node->sql("select owner, acl from qlog_queues where queue = 'owned'"), 'postgres|{postgres=arw/postgres,stays=r/postgres}', 'after a crash as well');
-$passes = $node->sql("select passes from qlog_stat_workers where role = 'sweeper'");
-$node->poll_sql("select passes > $passes + 2 from qlog_stat_workers where role = 'sweeper'");
+sweep() for 1 .. 3;
 my @lines = PostgreSQL::Test::Utils::slurp_file($node->logfile) =~ /(does not exist any more)/g;
 is(scalar(@lines), 3, 'the sweeper has done each thing once');
 is($node->sql('select count(*) from qlog_stat_workers where last_error is not null'), '0', 'no worker complains');
@@ -147,7 +160,7 @@ $node->sql('drop database e');
 $node->stop;
 rename("$log_directory/IDENTITY.away", "$log_directory/IDENTITY") or die "rename: $!";
 $node->start;
-$node->poll_sql("select count(*) = 3 from pg_ls_dir('qlog/qlog') f where f ~ '^q[1-9]'");
+await_logs(3);
 pass('the queues of a database that was dropped meanwhile are dropped');
 
 $node->stop;

@@ -36,6 +36,9 @@ $node->sql("select handler_set('job_$_', '$_')") foreach qw(in_call at_commit ho
 # The 17th conflict would count.
 $node->wait_until(
 	sub {
+		# A job whose push is refused waits for up to two seconds.
+		$node->advance_clock('2 s')->run_duty('timer');
+
 		my $lease = $db->value(q{select lease_id from queue_pop('job_in_sql')});
 
 		$db->value("select queue_fail($lease, sqlstate => '53100', reason => 'DiskFull: $refusal')") if $lease;

@@ -60,7 +60,7 @@ sub comparable
 	return [ sort keys %seen ];
 }
 is_deeply(comparable(split /\n/, $router->sql($signatures)),
-	comparable(grep { /^(\w+)/ && index($absent, "`$1`") < 0 } split /\n/, $nodes[0]->sql($signatures)),
+	comparable(grep { index($absent, /^queue_seek.*\bforce\b/ ? 'a seek with `force`' : '`' . s/\(.*/`/r) < 0 } split /\n/, $nodes[0]->sql($signatures)),
 	'each queue function is routed with the same arguments and defaults, or the manual says that it is not');
 
 # Queues by name. The hash is a stored format: "c" and "e" must stay on these nodes.

@@ -62,14 +62,11 @@ sub await_words
 
 sub await_passes
 {
-	my ($count) = @_;
-
-	$count //= 8;
 	foreach my $server (@servers)
 	{
 		my $passes = $server->sql("select passes from qlog_stat_workers where role = 'reclaim'");
 
-		$server->poll_sql("select passes > $passes + $count from qlog_stat_workers where role = 'reclaim'");
+		$server->poll_sql("select passes > $passes + 8 from qlog_stat_workers where role = 'reclaim'");
 	}
 	return;
 }
@@ -142,6 +139,7 @@ await_passes();
 await_words('by default, small gains wait', @needed, @finished, 'dedup');
 
 configure('reclaim_timeout = 2s');
+$node->advance_clock('2 s');
 await_words('only the needed payloads stay', @needed, 'dedup');
 
 $node->sql("select queue_set('dedup', 'dedup_window', '1 ms')");
@@ -190,8 +188,7 @@ await_words('and leaves after a restart', @needed);
 # The unit of the setting
 # ------------------------------------------------------------------------------------------------
 
-# Reclaim closes the active file once it has held an unneeded record for half of the timeout. It naps for 50 ms after each
-# pass, so 40 passes take at least two seconds, and that lies between the two timeouts however slow the machine is.
+# Reclaim closes the active file once it has held an unneeded record for half of the timeout. Two seconds lie between the two timeouts.
 sub is_closed_after_passes
 {
 	my ($queue, $timeout) = @_;
@@ -201,7 +198,9 @@ sub is_closed_after_passes
 	push_word($queue, 'unit');
 	my $file = $node->sql("select file from qlog_files where queue = '$queue' and state = 'active'");
 	$node->sql("select queue_purge('$queue')");
-	await_passes(40);
+	await_passes();
+	$node->advance_clock('2 s');
+	await_passes();
 	return $node->sql("select count(*) = 0 from qlog_files where file = '$file' and state = 'active'");
 }
 

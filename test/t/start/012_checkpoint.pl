@@ -4,6 +4,7 @@ use strict;
 use warnings;
 
 use QlogNode;
+use QlogWire;
 use Test::More;
 
 my $node = QlogNode->started('main',
@@ -53,9 +54,13 @@ my $dirty = "select count(queue_push('q', '4', 'p' || i)) from generate_series(1
 $node->append_conf('postgresql.auto.conf', "qlog.debug_stop = 'checkpoint-after-pass'\n");
 $mark = -s $node->logfile;
 $node->restart;
+my $pusher = QlogWire->to($node);
 for my $pass (0 .. 21)
 {
-	$node->sql($dirty);
+	# Its commit is held back for up to four seconds.
+	$pusher->send_query($dirty);
+	$node->wait_until(sub { $node->advance_clock('5 s'); !$pusher->busy }, "the pushes of pass $pass");
+	die "the pushes of pass $pass have failed" if $pusher->result->{error};
 	if ($pass > 0)
 	{
 		$mark = -s $node->logfile;
