@@ -76,7 +76,7 @@ is(held_of($node, 'custom'), "bob's/ copy, bob's/his copy", 'only what is its ow
 
 # ---- Who may dump what
 
-$node->command_fails_like([qw(pg_dump -U alice app)], qr/permission denied to dump the schedules of queue "bob's"/,
+command_fails_like([ qw(pg_dump -U alice -d), $node->connstr('app') ], qr/permission denied to dump the schedules of queue "bob's"/,
 	'the owner of the database cannot dump the schedule of a queue that it may not read');
 is($node->safe_psql('app', q{set role "Bob B"; select count(*) filter (where row like '%secret%'), count(*) filter (where row like '%his%') from
 	(select set_config('qlog.dumped_work', t || ':' || b || ':' || o, true) from generate_series(0, 2) t, generate_series(0, 1) b, generate_series(0, 20) o) r (row)}),

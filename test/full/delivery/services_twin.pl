@@ -268,7 +268,7 @@ sub replay
 	my ($run, $group) = @_;
 	my @numbers;
 
-	rows($run, "select queue_seek('orders', '$group', to_position => 0)");
+	rows($run, "select queue_seek('orders', '$group', to_position => 0, force => true)");
 	foreach my $key (@KEYS)
 	{
 		while (my @batch = rows($run, "select payload->>'n' from queue_pop('orders', 1000, '$group', '$key', auto_ack => true)"))

@@ -161,6 +161,9 @@ return {
 			{ block => qr/def locate/, sql => $push_place, before => $python_service, until => acked('places', 1) },
 			{ block => qr/async places/, sql => $push_place, before => $node_service, until => acked('places', 1) } ]
 	},
+
+	# The last SQL of the page pauses the queue.
+	'doc/howto/several-services.md' => { blocks => [ { block => qr/ensure_?queue/i, sql => q{select queue_resume('orders')} } ] },
 	'doc/howto/testing.md' => {
 		setup => $payments,
 		blocks => [
@@ -206,5 +209,6 @@ return {
 				until => $is_confirmed
 			} ]
 	},
+	'doc/reference/consume.md' => { setup => q{set role app; select queue_create('orders')} },
 	(map { ("doc/reference/$_.md" => { setup => $jobs }) } qw(handlers jobs)),
 };
