@@ -61,7 +61,7 @@ async function steerMessages(queue) {
   await kill(queue);
   await act(1, 'retry-failures', { error: (await api('failures')).groups.find(({ error }) => error.includes('planned in console')).error });
   await pop(queue, "queue_nack(lease_id, retry_after => '1 h')");
-  await act(1, 'reject', { queue, id, group: '' });
+  await act(1, 'reject', { target: { filter: { queue, state: 'retrying', group: '', id } } });
   await becomes(queue, 'dead 3');
   const { pushed } = await act(1, 'correct', { queue, id, payload: json('4'), also: [] });
   await act(1, 'release', { queue, lease: await pop(queue, 'lease_id') });
