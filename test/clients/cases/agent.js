@@ -7,7 +7,7 @@ const { existsSync } = require('node:fs');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { Client } = require('pg');
 
-const { Reject, Runner, Snooze, Unavailable } = require(`${process.env.TEST_INPUTS}/doc/clients/node`);
+const { Reject, Retry, Runner, Snooze, Unavailable } = require(`${process.env.TEST_INPUTS}/doc/clients/node`);
 const variable = new AsyncLocalStorage();
 const running = {};
 const runs = {};
@@ -38,6 +38,23 @@ const steps = {
   reject() {
     throw new Reject('it is rejected');
   },
+  async retry(job, delay, [step, ...values] = []) {
+    try {
+      await steps[step]?.(job, ...values);
+    } catch (cause) {
+      throw new Retry(delay, { cause });
+    }
+    if (!step) throw new Retry(delay);
+  },
+  prepared: (job, text, value) => job.db.query({ name: 'prepared', text, values: [value] }),
+  async saved(job, [step, ...values]) {
+    await job.db.query('BEGIN');
+    await steps[step](job, ...values).catch((error) =>
+      job.db.query('ROLLBACK').then(() => Promise.reject(error)),
+    );
+    await job.db.query('COMMIT');
+  },
+  ignored: (job, [step, ...values]) => steps[step](job, ...values).catch(() => {}),
   pause(_, path) {
     if (!existsSync(path)) throw new Snooze('infinity');
   },
@@ -98,7 +115,7 @@ async function handler(work) {
   }
 }
 
-const { options, queues, drain } = JSON.parse(process.argv[2]);
+const { options, queues, drain, drain_timeout: timeout } = JSON.parse(process.argv[2]);
 const runner = new Runner(
   {},
   new Map(Object.entries(queues).map(([queue, own]) => [queue, { handler, ...camelCase(own) }])),
@@ -115,7 +132,7 @@ setInterval(() => {
   if (value !== health) report('health', { value: (health = value) });
 }, 100);
 runner.stopOnSignals();
-(drain ? runner.drain({ skipWaits: drain !== 'due' }) : runner.run()).then(
+(drain ? runner.drain({ skipWaits: drain !== 'due', timeout }) : runner.run()).then(
   () => process.exit(),
   (error) => {
     report('raised', { text: String(error) });

@@ -14,6 +14,7 @@ import time
 from functools import partial
 
 import psycopg
+import qlog_pg
 from qlog_pg import AsyncRunner, Handler, Reject, Runner, Snooze, Unavailable
 
 IS_ASYNC = os.environ["QLOG_AGENT"] == "asyncio"
@@ -59,6 +60,25 @@ async def take(job, step, value=None, inner=None):
         raise type("Failure", (Exception,), {"sqlstate": value})("it failed")
     elif step == "reject":
         raise Reject("it is rejected")
+    elif step == "retry":
+        if inner is None:
+            raise qlog_pg.Retry(value)
+        try:
+            await take(job, *inner)
+        except Exception as error:
+            raise qlog_pg.Retry(value) from error
+    elif step == "prepared":
+        arguments = {"query": value.replace("$1", "%s"), "params": [inner], "prepare": True}
+        await (await job.db()).execute(**arguments) if IS_ASYNC else job.db.execute(**arguments)
+    elif step == "saved" and IS_ASYNC:
+        async with (await job.db()).transaction():
+            await take(job, *value)
+    elif step == "saved":
+        with job.db.transaction():
+            await take(job, *value)
+    elif step == "ignored":
+        with contextlib.suppress(Exception):
+            await take(job, *value)
     elif step == "pause":
         if not os.path.exists(value):
             raise Snooze("infinity")
@@ -140,7 +160,7 @@ if config["options"].get("on_death"):
 runner = (AsyncRunner if IS_ASYNC else Runner)("", handlers, **config["options"])
 runner.stop_on_signals()
 threading.Thread(target=probe, daemon=True).start()
-work = partial(runner.drain, skip_waits=config["drain"] != "due") if config["drain"] else runner.run
+work = partial(runner.drain, config.get("drain_timeout", "30 s"), skip_waits=config["drain"] != "due") if config["drain"] else runner.run
 try:
     asyncio.run(work()) if IS_ASYNC else work()
 except Exception as error:

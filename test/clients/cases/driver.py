@@ -74,12 +74,12 @@ class Case(unittest.TestCase):
         return dict(self.sql("SELECT payload->'n', reason FROM qlog_dead_letters WHERE queue = %s", self.queue))
 
     @contextlib.contextmanager
-    def agent(self, queues=None, drain=False, user=None, may_die=False, **options):
+    def agent(self, queues=None, drain=False, user=None, may_die=False, drain_timeout="30 s", **options):
         def read():
             for line in process.stdout:
                 self.events.append(json.loads(line))
 
-        config = {"options": options, "queues": queues or {self.queue: {}}, "drain": drain}
+        config = {"options": options, "queues": queues or {self.queue: {}}, "drain": drain, "drain_timeout": drain_timeout}
         with subprocess.Popen([*PROGRAM, json.dumps(config)], stdout=subprocess.PIPE, env={**os.environ, "PGUSER": user or self.role}) as process:
             reader = threading.Thread(target=read)
             reader.start()

@@ -10,7 +10,7 @@ class Suspects(Case):
         self.sql("""SELECT queue_push(%s, json_build_object('n', n, 'steps', %s::json), partition => %s) FROM unnest(%s) AS n""",
                  self.queue, f'[["sleep", {seconds}], ["insert"]]', key, list(numbers))
 
-    def lose(self, key, count=1, times=3):
+    def lose(self, key, count=1, times=4):
         """Lose the first jobs of a key, and take them again. Return the function that loses them the last time."""
         def take():
             self.until(lambda: self.stat("leased") == (0,))
@@ -26,6 +26,9 @@ class Suspects(Case):
             for tenant in range(30):
                 self.push_to(f"tenant {tenant}", [100] * 10, 0.3 + tenant / 100)
 
+    def logged(self, words):
+        return sum(words in text for text in self.seen("log", "text"))
+
     def check_tenant_goes_on(self, **options):
         self.new_queue(**options)
         self.push_to("ann", [1, 2])
@@ -35,7 +38,7 @@ class Suspects(Case):
             self.until(self.done)
             lose()
             self.until(lambda: self.feed() or self.done()[:2] == [1, 2])
-        self.assertEqual((self.seen("call", "attempt", n=1), self.seen("call", "running", n=1)), ([4], [1]))
+        self.assertEqual((self.seen("call", "attempt", n=1), self.seen("call", "running", n=1)), ([5], [1]))
 
     def test_tenant_goes_on_beside_backlogs(self):
         self.check_tenant_goes_on()
@@ -50,7 +53,7 @@ class Suspects(Case):
         with self.agent():
             self.until(lambda: self.seen("call"))
             lose()
-            self.until(lambda: self.stat("popped > 4, leased") == (True, 1))
+            self.until(lambda: self.stat("popped > 5, leased") == (True, 1))
             self.sql("DELETE FROM qlog_messages WHERE queue = %s AND partition = 'ann'", self.queue)
             self.push([3], "insert")
             self.open_gate()
@@ -64,12 +67,12 @@ class Suspects(Case):
         with self.agent():
             self.until(lambda: self.seen("call"))
             lose()
-            self.until(lambda: self.stat("popped")[0] > 4)
+            self.until(lambda: self.stat("popped")[0] > 5)
             self.push(range(3, 50), "insert")
             self.until(lambda: self.done() == list(range(3, 50)))
             self.open_gate()
             self.until(self.is_empty)
-        self.assertEqual((self.seen("call", "attempt", n=1), self.seen("call", "running", n=1)), ([4], [1]))
+        self.assertEqual((self.seen("call", "attempt", n=1), self.seen("call", "running", n=1)), ([5], [1]))
 
     def check_suspect_stays_a_retry(self, key, **options):
         self.new_queue(**options)
@@ -85,7 +88,7 @@ class Suspects(Case):
             cancelled = self.sql("SELECT queue_cancel_delayed(%s)", self.queue)
             self.open_gate()
             self.until(self.is_empty)
-        self.assertEqual((seen, cancelled, self.done(), self.seen("call", "attempt", n=1)), ([("retrying", 3)], [(0,)], [1, 2, 3], [4]))
+        self.assertEqual((seen, cancelled, self.done(), self.seen("call", "attempt", n=1)), ([("retrying", 4)], [(0,)], [1, 2, 3], [5]))
 
     def test_suspect_of_a_tenant_stays_a_retry(self):
         self.check_suspect_stays_a_retry("ann")
@@ -110,6 +113,7 @@ class Suspects(Case):
         self.push([2], "insert")
         self.work_off()
         self.assertEqual((self.seen("call")[-1], self.seen("call", "running", n=1), self.done()), (1, [1, 1, 1], [1, 1, 1, 2]))
+        self.assertEqual(self.logged("so all other jobs wait for it"), 3)
 
     def check_third_attempt(self, running, losses_of_long_job=0, retry_limit=3):
         """A suspect comes while a long job runs. It must start as one of so many running jobs."""
@@ -143,7 +147,7 @@ class Suspects(Case):
 
     def test_suspect_keeps_to_the_concurrency_of_its_queue(self):
         """The suspect goes back because of job 2. When that has ended, jobs 3 and 4 have both places."""
-        other = self.queue
+        other = self.new_queue(retry_limit=3)
         self.push([2], ["gate", self.gate + "2"], "insert")
         for _ in range(3):
             self.sql("SELECT queue_nack(lease_id) FROM queue_pop(%s, wait => '1 h')", other)
@@ -154,8 +158,65 @@ class Suspects(Case):
             self.until(lambda: self.seen("call"))
             lose()
             self.until(lambda: self.stat("popped > 2, leased") == (True, 0))
-            self.push([3, 4], ["sleep", 20], "insert")  # This outlasts the turn of the other jobs.
+            self.push([3, 4], ["sleep", 3], "insert")
             self.until(lambda: len(self.seen("call")) == 3)
             Path(self.gate + "2").touch()
             self.until(self.is_empty)
         self.assertEqual((self.done(), max(self.seen("call", "running"))), ([1, 2, 3, 4], 2))
+
+    def test_one_kill_during_retries_makes_no_guest(self):
+        self.push(range(6), ["gate", self.gate], "insert")
+        for _ in range(5):
+            self.sql("SELECT queue_nack(min(lease_id)) FROM queue_pop(%s, 6)", self.queue)
+        self.lose("", 6, times=1)()
+        with self.agent():
+            self.until(lambda: len(self.seen("call")) == 6)
+            self.open_gate()
+            self.until(self.is_empty)
+        self.assertEqual((self.done(), self.logged("suspect")), (list(range(6)), 0))
+
+    def test_guest_holds_up_only_suspects_and_last_attempts(self):
+        """Jobs 1 and 2 are suspects. Job 3 is on its last attempt, and job 4 in a queue without retries."""
+        for expiries in 2, 3:
+            once, last = self.new_queue(retry_limit=0), self.new_queue(retry_limit=1)
+            self.new_queue()
+            self.push([1, 2], ["gate", self.gate], "insert")
+            self.lose("", 2, times=expiries)()
+            self.push([3], "insert", queue=last)
+            [[lease]] = self.sql("SELECT lease_id FROM queue_pop(%s)", last)
+            with self.agent({self.queue: {}, last: {}, once: {}}):
+                self.until(lambda: self.seen("call"))
+                self.sql("SELECT queue_nack(%s)", lease)
+                self.push([4], "insert", queue=once)
+                self.until(lambda: self.sql("SELECT popped > 2 FROM qlog_stat_queues WHERE queue = %s", last) == [(True,)])
+                self.push(range(10, 40), "insert")
+                self.until(lambda: len(self.done()) == 30)
+                self.assertEqual(len([n for n in self.seen("call") if n < 10]), 1)
+                self.assertEqual(self.sql("SELECT popped FROM qlog_stat_queues WHERE queue = %s", once), [(0,)])
+                self.open_gate()
+                self.until(lambda: len(self.done()) == 34)
+            attempts = [self.seen("call", "attempt", n=n) for n in (1, 2, 3, 4)]
+            self.assertEqual(attempts, [[expiries + 1], [expiries + 1], [2], [1]])
+            self.assertEqual(self.logged("so other suspects and last attempts wait for it"), 2)
+
+    def test_guest_gets_its_turn_beside_a_backlog_of_last_attempts(self):
+        once = self.new_queue(retry_limit=0)
+        self.new_queue()
+        for n in range(2000):
+            self.push([100], ["sleep", 0.3 + n % 7 / 10], queue=once)
+        self.push([1], "insert")
+        lose = self.lose("", times=2)
+        with self.agent({once: {}, self.queue: {}}):
+            self.until(lambda: self.seen("call"))
+            lose()
+            self.until(self.done)
+            calls = len(self.seen("call"))
+            self.until(lambda: len(self.seen("call")) > calls + 10)
+        self.assertLess(calls, 1000)
+
+    def test_drain_waits_for_the_guest_that_it_has_put_off(self):
+        self.push([1, 2], ["sleep", 4], "insert")
+        self.lose("", 2, times=2)()
+        with self.agent(drain="due"):
+            pass
+        self.assertEqual((self.done(), self.seen("call", "running")), ([1, 2], [1, 1]))

@@ -50,7 +50,7 @@ def worker(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> Iterator[Worker]:
             yield made
 
 
-def make_suspects(shop: Shop, count: int, losses: int = 3, name: str = "suspect") -> None:
+def make_suspects(shop: Shop, count: int, losses: int = 4, name: str = "suspect") -> None:
     for n in range(count):
         shop.send("note", f"{name}{n}")
     for _ in range(losses):
@@ -83,7 +83,7 @@ def test_a_long_task_and_a_suspect_do_not_stop_their_worker(shop: Shop, worker: 
         shop.send("note", f"quick{n}")
         until(lambda n=n: worker.look(1 if n == 0 else 0) or len(worker.held) == 2)  # Only the first waits for a turn to end.
         worker.finish(f"quick{n}", 600)
-    assert failures(shop) == 3
+    assert failures(shop) == 4
     worker.finish("long", 1)
     worker.finish_oldest(1)
     assert (worker.got[-1], shop.states()) == ("suspect0", [])
@@ -115,21 +115,38 @@ def test_a_passed_suspect_stays_a_retry(shop: Shop, worker: Worker, obstacle: st
         shop.sql("GRANT UPDATE ON qlog.qlog_messages TO PUBLIC")
     worker.finish("long", 1)
     worker.finish_oldest(1)
-    assert (seen, worker.got) == ([(state, 3)], ["long", "suspect0"])
+    assert (seen, worker.got) == ([(state, 4)], ["long", "suspect0"])
 
 
-def test_third_attempts_and_mails_do_not_wait_for_a_long_task(shop: Shop, worker: Worker) -> None:
-    shop.send("note", "long")
-    until(lambda: worker.look() or worker.held)
-    make_suspects(shop, 3, losses=2, name="third")
-    shop.send("note", "mail")
-    started_at = {}
+@pytest.mark.parametrize("losses", [2, 3])
+def test_a_guest_holds_up_only_other_suspects_and_last_attempts(shop: Shop, worker: Worker, losses: int) -> None:
+    shop.sql("SELECT qlog.queue_set('QUEUE', 'retry_limit', '5')")
+    shop.send("note", "last")
     for _ in range(4):
-        until(lambda: worker.look() or len(worker.held) == 2)
-        started_at[worker.got[-1]] = worker.now
-        worker.finish(worker.got[-1], 20 if worker.got[-1] == "mail" else 2)
-    assert sorted(started_at) == ["mail", "third0", "third1", "third2"]
-    assert started_at["mail"] - min(started_at.values()) == 2  # the time of one suspect
+        shop.sql("SELECT qlog.queue_nack(lease_id, retry_after => '0') FROM qlog.queue_pop('QUEUE', wait => '1 h')")
+    ((lease,),) = shop.sql("SELECT lease_id FROM qlog.queue_pop('QUEUE', wait => '1 h', lease => '1 h')")
+    make_suspects(shop, 2, losses, name="guest")
+    until(lambda: worker.look() or worker.held)
+    shop.sql(f"SELECT qlog.queue_nack({lease}, retry_after => '0')")
+    for n in range(3):
+        shop.send("note", f"mail{n}")
+    until(lambda: worker.look() or len(worker.held) == 4)
+    for n in range(3):
+        worker.finish(f"mail{n}", 0.1)
+    for _ in range(3):
+        worker.finish_oldest(0.1)
+        assert not worker.held
+    assert [name[:4] for name in worker.got[:4]] == ["gues", "mail", "mail", "mail"]
+    assert (len(worker.got), shop.states()) == (6, [])
+
+
+def test_one_crash_after_other_failures_makes_no_suspect(shop: Shop, worker: Worker) -> None:
+    for n in range(3):
+        shop.send("note", f"retry{n}")
+    for _ in range(5):
+        shop.sql("SELECT qlog.queue_nack(min(lease_id), retry_after => '0') FROM qlog.queue_pop('QUEUE', 3)")
+    shop.sql("SELECT qlog.queue_renew(min(lease_id), '1 ms') FROM qlog.queue_pop('QUEUE', 3)")
+    until(lambda: worker.look() or len(worker.held) == 3)
 
 
 @pytest.mark.parametrize("retry_limit, failures_of_long_task", [(2, 0), (3, 3)])

@@ -10,7 +10,7 @@ const { keyText } = require('./rules/keys');
 const { declaredOptions, nameOf } = require('./rules/queues');
 const { refuseUnknown } = require('./rules/option_names');
 const { checkLargeIntegers } = require('./rules/settings');
-const { toInterval } = require('./time/durations');
+const { asDate, toInterval } = require('./time/durations');
 
 const DECLARE = 'SELECT qlog.queue_declare($1::text, $2::text::jsonb)';
 const OPEN = `
@@ -44,7 +44,8 @@ const CANCEL = 'SELECT qlog_jobs.flow_cancel($1::text::uuid) AS cancelled';
  */
 function extras(deadline, headers) {
   const json = headers == null ? '' : toJson(headers);
-  if (deadline instanceof Date) return [deadline.toISOString(), '', json];
+  const date = asDate(deadline);
+  if (date) return [date.toISOString(), '', json];
   return ['', toInterval('deadline', deadline ?? ''), json];
 }
 

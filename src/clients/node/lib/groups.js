@@ -1,13 +1,13 @@
 // Looking up and declaring one consumer group, for the functions of steering.js.
 'use strict';
 
-const { types } = require('node:util');
 const { createForGroup } = require('./db/creation');
 const { toJson } = require('./db/json');
 const { DIFFERS } = require('./db/queue_options');
 const { selectRows } = require('./orm/caller');
 const { sqlstate } = require('./rules/errors');
 const { toQueueOptions, withoutDefaults } = require('./rules/queue_options');
+const { asDate } = require('./time/durations');
 
 const GROUP_OPTIONS = ['retry_limit', 'rate_limit', 'rate_period', 'concurrency_limit'];
 const UNDEFINED_OBJECT = '42704'; // The server has this code for a missing queue or group.
@@ -135,7 +135,8 @@ function toGroupOptions(given) {
 /** @param {unknown} startAt */
 function startText(startAt) {
   if (typeof startAt === 'string') return startAt;
-  if (types.isDate(startAt)) return startAt.toISOString();
+  const date = asDate(startAt);
+  if (date) return date.toISOString();
   throw new TypeError(`startAt must be 'oldest', 'new' or a Date, not ${String(startAt)}`);
 }
 

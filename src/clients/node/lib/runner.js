@@ -6,7 +6,7 @@ const { TimeoutError } = require('./rules/errors');
 const { checkNames } = require('./rules/option_names');
 const { checkFlag, toSettings } = require('./rules/settings');
 const { untilEmpty } = require('./rehearsal/draining');
-const { hurriedMode, toEvents } = require('./rehearsal/hurrying');
+const { hurriedMode, throwIfRefused, toEvents } = require('./rehearsal/hurrying');
 const { toLog } = require('./call/log');
 const { RUNNER_MODE } = require('./run/mode');
 const { rehearse } = require('./rehearsal/rehearsal');
@@ -69,12 +69,13 @@ class Runner {
     if (this.#plan.settings.queues.length === 0) return;
 
     // A short wait for messages lets the run end soon after the last job.
-    const settings = { ...this.#plan.settings, wait: '20 ms' };
+    const settings = { ...this.#plan.settings, wait: '20 ms', isDrain: true };
     await this.#runs.start({ ...this.#plan, settings, mode, schedules: [] }, async (run) => {
       const seen = { limits: '' };
       const drained = untilEmpty(run, stuck, seen).finally(() => run.stop());
       if (await endsWithin(Promise.allSettled([drained]), limitMs)) return drained;
       run.stopAtOnce();
+      throwIfRefused(stuck);
       const held = seen.limits && `; jobs are held back by ${seen.limits}`;
       throw new TimeoutError(`the queues are not empty after ${timeout}${held}`);
     });

@@ -6,6 +6,7 @@ const { inspect, isDeepStrictEqual } = require('node:util');
 const { hasBigInt, parse, stringify, toBuffer } = require('./db/json');
 const { selectRows } = require('./orm/caller');
 const { nameOf } = require('./rules/queues');
+const { asDate } = require('./time/durations');
 
 /** @typedef {import('..').Pushed} Pushed */
 
@@ -46,6 +47,7 @@ function isEqual(found, wanted) {
  * @param {unknown} value
  */
 function asStored(field, value) {
+  if (field === 'deliverAt') return asDate(value) ?? value;
   if (field !== 'payload' && field !== 'headers') {
     return typeof value === 'number' || typeof value === 'bigint' ? String(value) : value;
   }

@@ -10,7 +10,7 @@ import psycopg
 import pytest
 import sqlalchemy
 from django.db import connection, transaction
-from qlog_pg import Reject, Runner, Snooze
+from qlog_pg import Reject, Retry, Runner, Snooze, StepFailed
 from qlog_pg.rules.answers import COMMITTED
 from support import PATIENCE, sql, until
 
@@ -65,6 +65,22 @@ class Each:
         }
         assert deaths["error"][1].args == (2,)
         assert isinstance(deaths["bad payload"][1].__cause__, ZeroDivisionError)
+
+    def test_a_retry_dies_of_its_cause(self):
+        async def handle(job):
+            if job.payload == "returned":
+                return Retry("0 s")
+            try:
+                raise StepFailed("a", "", "", 1) if job.payload == "compensates" else KeyError
+            except Exception:
+                raise Retry("0 s")  # Without "from", a failed step does not end the job.
+
+        deaths = self.deaths_of(handle, "returned", "raised", "compensates")
+        assert {kind: (job.attempt, type(error)) for kind, (job, error) in deaths.items()} == {
+            "returned": (2, Retry),
+            "raised": (2, KeyError),
+            "compensates": (2, StepFailed),
+        }
 
     def test_a_time_limit(self):
         async def handle(job):

@@ -7,8 +7,8 @@ const { LastReads } = require('../db/last_reads');
 const { encode, toResult } = require('../db/results');
 const { LockHolder } = require('../db/advisory_locks');
 const { ENDED } = require('../db/transaction');
-const { Blameless, CancelledError, Reject, Snooze, TimeoutError } = require('../rules/errors');
-const { someCause } = require('../rules/errors');
+const { Blameless, CancelledError, Reject, TimeoutError } = require('../rules/errors');
+const { isDecision, someCause } = require('../rules/errors');
 const { monotonicMs, startTimer, stopTimer } = require('../time/clock');
 const { Batch, Job } = require('./job');
 const { newForgivingController } = require('./listeners');
@@ -368,8 +368,8 @@ class Call {
     const ending = this.#steps?.endedBy;
     if (ending) return ending;
     if (!this.#lostFor || someCause(error, (each) => each === this.#lostFor)) return error;
-    // These are the handler's decisions, and any other error may only follow from the loss.
-    return error instanceof Reject || error instanceof Snooze ? error : this.#lostFor;
+    // Any other error may only follow from the loss.
+    return isDecision(error) ? error : this.#lostFor;
   }
 
   /**

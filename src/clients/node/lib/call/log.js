@@ -5,7 +5,8 @@ const { oneLine, stacks } = require('../rules/errors');
 
 /** @typedef {import('../rules/settings').Log} Log */
 
-const NEEDS_NO_STACK = /^(trying again|could not |message \S+ is cancelled|a job of queue )/;
+const NEEDS_NO_STACK =
+  /^(trying again|could not |message \S+ (is cancelled|of queue)|a job of queue )/;
 
 /** @type {(text: string) => void} */
 const warn = (text) => process.emitWarning(text, 'QlogWarning');

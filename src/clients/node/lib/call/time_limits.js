@@ -7,6 +7,7 @@ const { monotonicMs } = require('../time/clock');
 
 const STALL_MS = 100; // A run reads the clock twice in this time, unless the loop is blocked.
 const MEMORY_MS = 60e3;
+const BLOCKERS_MAX = 10; // A runner with more slots has handlers that mostly wait.
 
 class Clock {
   #readAt = monotonicMs();
@@ -54,7 +55,7 @@ class Clock {
     // If one handler has blocked so long, all may do so in one turn of the loop. That worst case is
     // kept for MEMORY_MS as fearedStallMs, so that leases are renewed for long enough to outlast
     // it.
-    const worstMs = gapMs * this.#slotsSinceReading;
+    const worstMs = gapMs * Math.min(this.#slotsSinceReading, BLOCKERS_MAX);
     if (worstMs > this.fearedStallMs) {
       this.#expectedStallMs = worstMs;
       this.#expectedStallUntil = this.#readAt + MEMORY_MS;

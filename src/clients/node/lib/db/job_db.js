@@ -84,6 +84,24 @@ class JobClient extends EventEmitter {
     return addQuery(this.#call, this, args);
   }
 
+  escapeIdentifier = pg.Client.prototype.escapeIdentifier;
+  escapeLiteral = pg.Client.prototype.escapeLiteral;
+
+  /** @type {typeof pg.types.getTypeParser} */
+  getTypeParser(/** @type {any} */ oid, /** @type {any} */ format) {
+    const { settings, servers } = this.#call.useTransaction().services;
+    const { types = pg.types } = Object(settings.configs[servers.primary ?? 0]); // A URL has none.
+    return types.getTypeParser(oid, format);
+  }
+
+  /** A parser would stay on a connection that other jobs share, and be missing on the next one. */
+  setTypeParser() {
+    throw new Error(
+      "a job cannot set a type parser; pass it as `types` in the runner's config, " +
+        'or call pg.types.setTypeParser() for the whole process',
+    );
+  }
+
   /** For Drizzle, as in JobPool. */
   get client() {
     return this;

@@ -5,7 +5,7 @@
 // suspected of silence, and leads to the primary.
 'use strict';
 
-const { isFull } = require('../rules/errors');
+const { isFull, isRefusedLogin } = require('../rules/errors');
 const { monotonicMs, sleep } = require('../time/clock');
 
 /** @typedef {import('./connection').Connection} Connection */
@@ -51,7 +51,7 @@ class OwnPool {
   }
 
   /** It has no connection that can be used. */
-  get #isEmpty() {
+  get isEmpty() {
     return ![...this.#busy, ...this.#idle].some((connection) => this.servers.trusts(connection));
   }
 
@@ -68,7 +68,7 @@ class OwnPool {
     this.#busy.delete(connection);
     // After shrink(), and until the time of sharing is over, this pool needs just one connection.
     // If it has another, closing this connection lets a handler connect to the full server.
-    const isSurplus = this.#isShrinking && this.isShared && !this.#isEmpty;
+    const isSurplus = this.#isShrinking && this.isShared && !this.isEmpty;
     if (isSurplus) connection.close();
     else this.#idle.push(connection);
     this.#serveWaiters();
@@ -76,7 +76,7 @@ class OwnPool {
 
   /** Opens a connection if it has none. */
   async ensureOne() {
-    if (this.#isEmpty) this.release(await this.acquire());
+    if (this.isEmpty) this.release(await this.acquire());
   }
 
   /** Keeps just one connection for a while, to make room for the handlers. */
@@ -98,9 +98,9 @@ class OwnPool {
       }
     }
     if (this.#waiters.length === 0 || this.#isOpening) return;
-    // isShared means that the server has lately refused a connection as too many. The waiters then
+    // isShared means that the server has lately refused a connection. The waiters then
     // take turns on the existing connections, unless no usable connection is left.
-    if (!this.isShared || this.#isEmpty) this.#openOne();
+    if (!this.isShared || this.isEmpty) this.#openOne();
   }
 
   /** Tries once to open a connection. The waiters may meanwhile get a released one instead. */
@@ -111,13 +111,14 @@ class OwnPool {
       // The server had room for a connection, so this pool need no longer close its spare ones.
       this.#isShrinking = false;
     } catch (error) {
-      if (!isFull(error)) this.#rejectWaiters(error);
-      else if (this.#isEmpty) await this.#makeRoom(error);
-      else this.#sharedUntil = monotonicMs() + SHARE_MS;
+      const canShare = !this.isEmpty && (isFull(error) || isRefusedLogin(error));
+      if (canShare) this.#sharedUntil = monotonicMs() + SHARE_MS;
+      else if (isFull(error)) await this.#makeRoom(error);
+      else this.#rejectWaiters(error);
     }
     this.#isOpening = false;
     // It stays starved only if #serveWaiters() is going to try again.
-    this.isStarved &&= this.#isEmpty && this.#waiters.length > 0;
+    this.isStarved &&= this.isEmpty && this.#waiters.length > 0;
     this.#serveWaiters();
   }
 

@@ -3,7 +3,8 @@
 'use strict';
 
 const { AsyncResource } = require('node:async_hooks');
-const { isFull } = require('../rules/errors');
+const { Blameless, SQLSTATE, isFull, isPermanent } = require('../rules/errors');
+const { monotonicMs } = require('../time/clock');
 const { OwnPool } = require('./own_pool');
 const { prepareForJobs } = require('./session');
 
@@ -11,8 +12,14 @@ const { prepareForJobs } = require('./session');
 /** @typedef {import('./own_pool').Waiter} Waiter */
 /** @typedef {import('./servers').Servers} Servers */
 
+const LOCKED_OUT_AFTER_MS = 5000; // A full server usually has room again sooner.
+
 /** Each of its places is unused, or has a connection that is being opened, idle or borrowed. */
 class Pool {
+  /** It has no connection and gets none, although the runner's own still work. */
+  isLockedOut = false;
+  /** @type {number | undefined} Since when that has been so. */
+  #refusedSince;
   #servers;
   #places;
   #unused;
@@ -53,6 +60,11 @@ class Pool {
       this.#waiters.push({ resolve, reject });
       this.#serveWaiters();
     });
+  }
+
+  /** Throws unless a job could have a connection. */
+  async verifyLogin() {
+    this.release(await this.acquire());
   }
 
   /**
@@ -96,7 +108,7 @@ class Pool {
 
   /**
    * Opens one more connection for the pool, and retries for as long as somebody waits. When retry()
-   * throws, as for a permanent error or a stop, all waiters fail with that error.
+   * throws, as at a stop, or the pool is locked out, all waiters fail with that error.
    */
   async #fillPlace() {
     const retry = this.#servers.retries();
@@ -105,7 +117,7 @@ class Pool {
     this.#opening++;
     try {
       while (!connection && this.#waiters.length > 0) {
-        connection = await this.#connect().catch(retry);
+        connection = await this.#connect().catch((error) => retry(this.#afterRefusal(error)));
       }
     } catch (error) {
       for (const { reject } of this.#waiters.splice(0)) reject(error);
@@ -113,6 +125,26 @@ class Pool {
     this.#opening--;
     if (connection) this.release(connection);
     else this.#unused++;
+  }
+
+  /**
+   * Returns the error with which to try again, or throws if the jobs should go to other runners.
+   * In an outage they stay, because nobody could run them, and no release would reach the server.
+   * @param {any} cause
+   */
+  #afterRefusal(cause) {
+    const now = monotonicMs();
+    if (this.size > 0 || this.ownPool.isEmpty) this.#refusedSince = undefined;
+    else this.#refusedSince ??= now;
+    // The SQLSTATE of a missing privilege would make the error permanent.
+    const refusal = Object.assign(new Blameless(`jobs get no connection: ${cause?.message}`), {
+      code: SQLSTATE.loginRefused,
+    });
+    if (now > (this.#refusedSince ?? now) + LOCKED_OUT_AFTER_MS) {
+      this.isLockedOut = true;
+      throw refusal;
+    }
+    return isPermanent(cause) ? refusal : cause;
   }
 
   /**
@@ -125,6 +157,8 @@ class Pool {
     try {
       connection = await this.#servers.connect();
       await prepareForJobs(connection, this.#servers);
+      this.#refusedSince = undefined;
+      this.isLockedOut = false;
       return connection;
     } catch (error) {
       connection?.close();

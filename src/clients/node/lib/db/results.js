@@ -2,7 +2,7 @@
 'use strict';
 
 const { types } = require('node:util');
-const { Reject, Snooze } = require('../rules/errors');
+const { Reject, isDecision } = require('../rules/errors');
 const { stringify } = require('./json');
 
 const BYTES_MAX = 1048576; // as in job_ack
@@ -14,7 +14,7 @@ const NOT_JSON = [Map, Set, Promise, Error, RegExp, ArrayBuffer];
  */
 async function toResult(returned) {
   // The handler has meant to throw it, and an ack would lose the job.
-  if (returned instanceof Reject || returned instanceof Snooze) throw returned;
+  if (isDecision(returned)) throw returned;
   const result = Array.isArray(returned) ? await Promise.all(returned) : returned;
   const items = Array.isArray(result) ? result : [result];
   // A generator runs only when somebody iterates it, so an ack would skip its work.

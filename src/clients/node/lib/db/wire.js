@@ -11,6 +11,7 @@
  * @property {string} sql
  * @property {string} [name]
  * @property {(string | Buffer | null)[]} [values]
+ * @property {boolean} [isOnlyPrepared] It is prepared anew, and not run.
  * @property {(sql: string) => string} [qualify] Puts the schemas into sql, when that is prepared.
  */
 
@@ -102,10 +103,10 @@ class Wire {
    * Writes a statement, and before it its preparation if that is needed.
    * @param {Statement} statement
    */
-  #write({ sql, name: wanted = '', values, qualify }) {
+  #write({ sql, name: wanted = '', values, qualify, isOnlyPrepared }) {
     const name = this.#client.isDirect ? wanted : ''; // A pooler may not keep a statement.
     let call = this.prepared.get(name);
-    if (!call) {
+    if (!call || isOnlyPrepared) {
       call = encodeCall(name, []);
       if (name) {
         this.#wire.close({ type: 'S', name }); // The server may still have it.
@@ -114,7 +115,8 @@ class Wire {
       this.#parse({ name, text: this.#client.comment + (qualify?.(sql) ?? sql) });
     }
     const { stream } = this.#wire;
-    if (stream.writable) stream.write(values ? encodeCall(name, values) : call);
+    if (isOnlyPrepared || !stream.writable) return;
+    stream.write(values ? encodeCall(name, values) : call);
   }
 
   /**

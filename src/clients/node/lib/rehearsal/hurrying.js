@@ -4,6 +4,7 @@
 const { Journal } = require('../db/journal');
 const { encode } = require('../db/results');
 const { RUNNER_MODE } = require('../run/mode');
+const { monotonicMs } = require('../time/clock');
 
 /** @typedef {import('../db/journal').Entry} Entry */
 /** @typedef {Map<string, string>} Events The JSON of each event's payload, by its name. */
@@ -13,9 +14,11 @@ const { RUNNER_MODE } = require('../run/mode');
  * @typedef {object} Stuck
  * @property {Set<string>} waiting The jobs whose last call has ended in a wait without a timeout.
  * @property {unknown} [refusal] The error of a job that keeps being refused.
+ * @property {{ error: unknown, at: number }} [lastRefusal]
  */
 
 const REFUSALS_MAX = 16; // of one job
+const RECENT_MS = 2000; // A refused job comes again much sooner.
 
 /** @type {Entry} */
 const SLEPT = { state: 'done', result: null };
@@ -115,6 +118,7 @@ function hurriedMode(events, stuck, replay) {
     ...RUNNER_MODE,
     skipsWaits: true,
     noteRefusal(messages, error) {
+      stuck.lastRefusal = { error, at: monotonicMs() };
       for (const { message_id: id } of messages) {
         const count = (refusals.get(id) ?? 0) + 1;
         refusals.set(id, count);
@@ -128,4 +132,13 @@ function hurriedMode(events, stuck, replay) {
   };
 }
 
-module.exports = { SLEPT, hurriedMode, hurriedWait, replayer, toEvents };
+/**
+ * Throws the last refusal, if jobs are still being refused. With many of them, the time of a
+ * drain() ends before any has reached REFUSALS_MAX.
+ * @param {Stuck} stuck
+ */
+function throwIfRefused({ lastRefusal }) {
+  if (lastRefusal && monotonicMs() < lastRefusal.at + RECENT_MS) throw lastRefusal.error;
+}
+
+module.exports = { SLEPT, hurriedMode, hurriedWait, replayer, throwIfRefused, toEvents };

@@ -1,8 +1,8 @@
 // Which answer the messages of a failed call get, and how a failed batch is divided.
 'use strict';
 
-const { Blameless, Reject, Snooze, StepFailed, Suspension, Unavailable } = require('./errors');
-const { lacksExtension, someCause, stateForServer } = require('./errors');
+const { Blameless, Reject, Retry, Snooze, StepFailed, Suspension } = require('./errors');
+const { Unavailable, lacksExtension, someCause, stateForServer } = require('./errors');
 
 /**
  * @typedef {object} Failure
@@ -23,7 +23,7 @@ const { lacksExtension, someCause, stateForServer } = require('./errors');
  *   | { kind: 'release', cause: 'suspension', suspension: Suspension }
  *   | { kind: 'release', cause: 'conflict', state: string }
  *   | { kind: 'release', cause: 'cancelled' | 'blameless', delay?: string }
- *   | { kind: 'nack' | 'reject', cause: 'error' }} Answer
+ *   | { kind: 'nack' | 'reject', cause: 'error', delay?: string }} Answer
  */
 
 const NACKS_IN_A_ROW_MAX = 3;
@@ -61,6 +61,9 @@ function answerFor(failure) {
   if (isBlameless || error instanceof Blameless) return { kind: 'release', cause: 'blameless' };
   if (lacksExtension(error) && !(error instanceof Reject)) {
     return { kind: 'release', cause: 'blameless', delay: EXTENSION_DELAY };
+  }
+  if (error instanceof Retry && !isFinal(error)) {
+    return { kind: 'nack', cause: 'error', delay: error.delay };
   }
   const state = stateForServer(error);
   if (state && !isFinal(error)) return { kind: 'release', cause: 'conflict', state };

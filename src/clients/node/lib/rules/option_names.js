@@ -49,6 +49,7 @@ function withOptionsAt(place, call) {
     const options = args[place];
     const isBare =
       ['number', 'bigint', 'boolean'].includes(typeof options) ||
+      (typeof options === 'string' && options !== '') ||
       [Array, Set, Date].some((type) => options instanceof type);
     if (!isBare && args.slice(place + 1).every((arg) => arg === undefined)) return call(...args);
     const advice = `takes its options by name, in one object as argument ${place + 1}`;

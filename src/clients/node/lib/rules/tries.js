@@ -1,8 +1,8 @@
 // The rules for a step that has its own retries: its options, and what counts as a failed try.
 'use strict';
 
-const { milliseconds, toInterval } = require('../time/durations');
-const { Reject, SQLSTATE, Snooze, Suspension } = require('./errors');
+const { toWait } = require('../time/durations');
+const { Reject, Retry, SQLSTATE, Snooze, Suspension } = require('./errors');
 const { isConflict, lacksExtension, sqlstate, stateForServer } = require('./errors');
 
 /**
@@ -14,7 +14,6 @@ const { isConflict, lacksExtension, sqlstate, stateForServer } = require('./erro
 
 const STEP_OPTIONS = ['retries', 'backoff', 'backoffMax'];
 const RETRIES_MAX = 2 ** 31 - 1;
-const BACKOFF_MAX_MS = 365 * 86400e3; // as in job_fail_step
 const ENDS_SESSION = /^(08|25P0[34]|57P)/; // SQLSTATEs
 
 /**
@@ -35,10 +34,7 @@ function checkRetries(name, value) {
  * @param {unknown} value
  */
 function toBackoff(name, value) {
-  if (value == null) return undefined;
-  const ms = Number(milliseconds(name, toInterval(name, value), Infinity));
-  if (ms <= BACKOFF_MAX_MS) return `${(ms / 1000).toFixed(6)} s`;
-  throw new TypeError(`${name} must be at most 365 days, not '${value}'`);
+  return value == null ? undefined : toWait(name, value);
 }
 
 /**
@@ -59,10 +55,22 @@ function toRetryRules(options, stepRetries) {
 }
 
 /**
+ * Returns the rules for a try that has failed. A Retry replaces their backoff.
+ * @param {RetryRules} rules
+ * @param {unknown} error
+ * @returns {RetryRules}
+ */
+function withChosenWait(rules, error) {
+  if (!(error instanceof Retry)) return rules;
+  return { ...rules, backoff: error.delay, backoffMax: error.delay };
+}
+
+/**
  * Is this error of a step's function a failed try? The others are about the job or the runner.
  * @param {unknown} error
  */
 function isFailedTry(error) {
+  if (error instanceof Retry) return !lacksExtension(error);
   if (stateForServer(error)) return false;
   const isAnswer = [Reject, Snooze, Suspension].some((Class) => error instanceof Class);
   const isLeaseLost = sqlstate(error) === SQLSTATE.leaseLost;
@@ -84,4 +92,11 @@ function isRefusedCommit(error) {
   return Boolean(where) && !isFatal && isFailedTry(error);
 }
 
-module.exports = { STEP_OPTIONS, checkRetries, isFailedTry, isRefusedCommit, toRetryRules };
+module.exports = {
+  STEP_OPTIONS,
+  checkRetries,
+  isFailedTry,
+  isRefusedCommit,
+  toRetryRules,
+  withChosenWait,
+};

@@ -1,5 +1,7 @@
-// Parsing and checking durations.
+// Parsing and checking durations, and points in time.
 'use strict';
+
+const { types } = require('node:util');
 
 const UNITS = [
   { names: /^(ms|msecs?|milliseconds?)$/, ms: 1 },
@@ -10,6 +12,7 @@ const UNITS = [
   { names: /^(w|weeks?)$/, ms: 604800e3 },
 ];
 const TIMER_MAX_MS = 2 ** 31 - 1; // A longer one would fire at once.
+const WAIT_MAX_MS = 365 * 86400e3; // as in queue_nack and job_fail_step
 const NEAR_NOW_MS = 5 * 365 * 86400e3;
 
 const TIME_WITH_ZONE =
@@ -26,6 +29,27 @@ const CLOCK_TIME = /(\d+):([0-5]\d):([0-5]\d(?:\.\d+)?)$/;
 // the writer meant only if the number stands alone, or after minutes.
 const BARE_SECONDS = new RegExp(String.raw`(?:^|(?<![a-z])(?:m|mins?|minutes?)\s*)${NUMBER}$`);
 const AMBIGUOUS = new RegExp(String.raw`\d,\d|(?:[a-z]\s*|\d\s+)${NUMBER}$`);
+
+/**
+ * Returns the name of a value's class within Temporal, such as 'Instant', also for a polyfill.
+ * @param {any} value
+ */
+function temporalKind(value) {
+  if (typeof value !== 'object') return undefined;
+  return /^Temporal\.(\w+)$/.exec(value?.[Symbol.toStringTag])?.[1];
+}
+
+/**
+ * Returns a Date, or a point in time of Temporal, as a Date. Returns undefined for other values.
+ * @param {any} value
+ * @returns {Date | undefined}
+ */
+function asDate(value) {
+  if (types.isDate(value)) return value;
+  const kind = temporalKind(value);
+  const isExact = kind === 'Instant' || kind === 'ZonedDateTime';
+  return isExact ? new Date(value.epochMilliseconds) : undefined;
+}
 
 /**
  * Rewrites a duration as numbers with units: 'PT5M' (ISO) as '5m', '00:05:00' (CLOCK_TIME) as
@@ -80,6 +104,13 @@ function refuseAmbiguous(name, value) {
  * @param {unknown} value
  */
 function checkUnit(name, value) {
+  const kind = temporalKind(value);
+  if (kind !== undefined && kind !== 'Duration') {
+    throw new TypeError(
+      `${name} is a Temporal.${kind}; give a duration such as '5 min', ` +
+        'or a Temporal.Instant or ZonedDateTime where a time is taken',
+    );
+  }
   refusePointInTime(name, value);
   refuseAmbiguous(name, value);
   const isNumberOrText = typeof value === 'number' || typeof value === 'string';
@@ -130,10 +161,27 @@ function milliseconds(name, value, most = TIMER_MAX_MS) {
  * Checks a duration that goes to the server as an interval, and returns it.
  * @param {string} name The option, for the error.
  * @param {unknown} value
+ * @returns {any}
  */
 function toInterval(name, value) {
   checkUnit(name, value);
-  return value === 0 ? '0 s' : value;
+  if (temporalKind(value) === undefined) return value === 0 ? '0 s' : value;
+  // The server reads the sign of an ISO duration only before each number.
+  const text = String(value);
+  return text.startsWith('-') ? text.slice(1).replace(/[\d.]+/g, '-$&') : text;
+}
+
+/**
+ * Checks the wait before a retry, which the server would see too late. Returns it as an interval.
+ * @param {string} name The option, for the error.
+ * @param {any} value
+ */
+function toWait(name, value) {
+  if (value == null) throw new TypeError(`${name} is missing`);
+  const isPast = temporalKind(value) === 'Duration' && value.sign < 0;
+  const ms = isPast ? 0 : Number(milliseconds(name, value, Infinity));
+  if (ms <= WAIT_MAX_MS) return `${Number((ms / 1000).toFixed(6))} s`;
+  throw new TypeError(`${name} must be at most 365 days, not '${value}'`);
 }
 
 /**
@@ -142,9 +190,14 @@ function toInterval(name, value) {
  * @param {unknown} value
  */
 function toTime(name, value) {
-  if (typeof value !== 'string') return value;
-  if (TIME_WITH_ZONE.test(value) || SAME_IN_ANY_ZONE.test(value)) return value;
-  throw new TypeError(`${name} must be a Date, or a text with a time zone, not '${value}'`);
+  const date = asDate(value);
+  if (date) return date;
+  const hasZone =
+    typeof value === 'string'
+      ? TIME_WITH_ZONE.test(value) || SAME_IN_ANY_ZONE.test(value)
+      : temporalKind(value) === undefined;
+  if (hasZone) return value;
+  throw new TypeError(`${name} must be a Date, or a time with a time zone, not '${value}'`);
 }
 
-module.exports = { checkUnit, milliseconds, parseMs, toInterval, toTime };
+module.exports = { asDate, milliseconds, parseMs, toInterval, toTime, toWait };

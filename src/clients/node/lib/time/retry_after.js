@@ -2,7 +2,7 @@
 'use strict';
 
 const { types } = require('node:util');
-const { parseMs } = require('./durations');
+const { asDate, parseMs } = require('./durations');
 
 const DEFAULT_SECONDS = 5;
 const SECONDS_MAX = 86400;
@@ -29,7 +29,8 @@ function secondsUntilHttpDate(text) {
 /** @param {unknown} value */
 function secondsOf(value) {
   if (typeof value === 'number') return value;
-  if (types.isDate(value)) return (value.getTime() - Date.now()) / 1000;
+  const date = asDate(value);
+  if (date) return (date.getTime() - Date.now()) / 1000;
   const text = String(types.isUint8Array(value) ? Buffer.from(value) : value).trim();
   if (text.length > TEXT_MAX) return NaN;
   const ms = parseMs(text);

@@ -6,6 +6,7 @@ import {
   Producer,
   Reject,
   Runner,
+  Retry,
   Snooze,
   Unavailable,
   assertPushed,
@@ -24,6 +25,10 @@ export async function use(client: Client, pool: Pool): Promise<string[]> {
           onDuplicate: 'replace',
         });
         if (payload.id === 0) throw new Unavailable(null, { onlyPartition: true, reason: '429' });
+        if (payload.id === 1) throw new Retry('1 h', { cause: new Error('503') });
+        if (payload.id === 2) throw new Retry(Temporal.Duration.from({ hours: 1 }));
+        // @ts-expect-error: An instant is no duration.
+        if (payload.id === 3) throw new Retry(Temporal.Now.instant());
         // @ts-expect-error: the payload has no such member
         throw payload.name ? new Reject('no') : new Snooze('1 h');
       },

@@ -3,6 +3,7 @@
 
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
+const { Clock } = require('../../lib/call/time_limits');
 const { Policy } = require('../../lib/rules/lease');
 const { leaseOf, policy } = require('./support');
 
@@ -32,6 +33,17 @@ test('a stall of the event loop stretches a lease, up to ten times', () => {
     [0, 0, 7500, 60000],
   );
   dueAt(lease, 1000, 3750);
+});
+
+test('a stall counts for each busy slot, but for ten at most', () => {
+  const feared = [1, 4, 60].map((slots) => {
+    const clock = new Clock();
+    const now = clock.read(0);
+    for (let slot = 0; slot < slots; slot++) clock.enter(now);
+    clock.read(300);
+    return clock.fearedStallMs;
+  });
+  assert.deepEqual(feared, [300, 1200, 3000]);
 });
 
 test('until the options are read, all is ordered and no attempt is the last', () => {

@@ -3,7 +3,7 @@
 
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
-const { Producer, Runner, Snooze, Unavailable } = require('../..');
+const { Producer, Retry, Runner, Snooze, Unavailable, pauseQueue } = require('../..');
 const { toLog } = require('../../lib/call/log');
 const { toJson } = require('../../lib/db/json');
 const { messageArguments } = require('../../lib/producer');
@@ -26,6 +26,7 @@ test('a duration needs its unit', () => {
       () => schedule({ catchUp: value }),
       () => new Producer({}, { timeout: value }),
       () => new Snooze(value),
+      () => new Retry(value),
       () => sent('delay', { delay: value }),
       () => sent('ttl', { ttl: value }),
     ]) {
@@ -66,6 +67,30 @@ test('a time needs its zone', () => {
   for (const deliverAt of [new Date(), '2030-01-05T10:00:00.5Z', '2030-01-05 10:00-05', ...named]) {
     assert.equal(sent('deliver_at', { deliverAt }), deliverAt);
   }
+});
+
+test('Temporal gives instants and durations, but no time without a zone', () => {
+  const zoned = Temporal.ZonedDateTime.from('2030-01-05T10:00[America/New_York]');
+  for (const deliverAt of [zoned, zoned.toInstant()]) {
+    assert.deepEqual(sent('deliver_at', { deliverAt }), new Date('2030-01-05T15:00Z'));
+    assert.throws(() => sent('delay', { delay: deliverAt }), /give a duration/);
+  }
+  for (const plain of [zoned.toPlainDateTime(), zoned.toPlainDate(), zoned.toPlainTime()]) {
+    assert.throws(() => sent('deliver_at', { deliverAt: plain }), /time zone/);
+    assert.throws(() => new Snooze(plain), /Temporal.Instant or ZonedDateTime/);
+  }
+  const delay = Temporal.Duration.from({ minutes: 1, milliseconds: 500 });
+  assert.deepEqual(
+    [delay, delay.negated()].flatMap((each) => [new Snooze(each).delay, new Retry(each).delay]),
+    ['PT1M0.5S', '60.5 s', 'PT-1M-0.5S', '0 s'],
+  );
+  assert.equal(new Unavailable(delay).seconds, 60.5);
+  assert.equal(new Unavailable(zoned.add({ years: 100 })).seconds, 86400);
+});
+
+test('options that are not passed by name are refused', async () => {
+  await assert.rejects(pauseQueue({}, 'q', 'pop'), /options by name, in one object as argument 3/);
+  assert.throws(() => new Retry('1 s', new Error('e')), /\{ cause: error \}/);
 });
 
 test('a key is no object', () => {

@@ -10,7 +10,7 @@ from typing import Any, ContextManager, Protocol
 from ..db.transaction import Transaction
 from ..rules.answers import Answer
 from ..rules.backlog import Lane
-from ..rules.errors import Blameless, Suspension
+from ..rules.errors import Blameless, Suspension, reported
 from ..rules.lease import ID
 from ..rules.settings import Handler
 from ..rules.tries import RunningTry
@@ -119,11 +119,11 @@ class Call:
         """Keep the error that has ended the call. This must precede the call's answer."""
         # Its traceback keeps the handler's variables alive, so keep it only for those who ask.
         if self.processing is not None:
-            self.error = error
+            self.error = reported(error)
 
         # A batch dies only message by message, and these two errors kill no job.
         if len(self.rows) == 1 and not isinstance(error, (Blameless, Suspension)):
-            self.lease.failures[self.first_id] = (self, error)
+            self.lease.failures[self.first_id] = (self, reported(error))
 
     def note_done(self, answer: Answer) -> None:
         self.answer = answer

@@ -86,7 +86,7 @@ class Pool:
         is sent without waiting for its reply.
         """
         with self._lock:
-            if not self._servers.is_full():
+            if not self._servers.refuses_logins():
                 self._limit = self._size
                 self._admit_waiting()
             for connection, _ in self._idle:

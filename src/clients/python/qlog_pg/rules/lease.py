@@ -124,6 +124,7 @@ class Lease:
         self.stale_at = now
         self.runs_for(seconds, now)
         self.is_lost = False
+        self.has_stepped = False  # One of its jobs has committed a step.
 
         # Counts of messages. `held` is the sum of the waiting, running and unanswered ones.
         self.held = len(rows)

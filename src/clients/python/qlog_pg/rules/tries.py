@@ -4,23 +4,24 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from ..time.durations import Duration, as_seconds
+from ..time.durations import Duration, as_wait
 from .errors import (
     LEASE_LOST,
     Blameless,
     Reject,
+    Retry,
     Snooze,
     class_and_text,
     is_conflict,
     is_from_function,
     lacks_extension,
+    reported,
     sqlstate,
     state_for_server,
 )
 
 NO_LIMIT = -1
 _RETRIES_MAX = 2**31 - 1
-_BACKOFF_MAX = 365 * 86400  # seconds, as in job_fail_step
 
 _VIOLATED_CONSTRAINT = "23"  # a class of SQLSTATEs
 
@@ -59,7 +60,9 @@ class FailedTry(NamedTuple):
     @staticmethod
     def of_error(running: RunningTry, error: BaseException) -> FailedTry:
         step, retries, earlier_tries = running
-        return FailedTry(step, *class_and_text(error), retries, earlier_tries)
+        if isinstance(error, Retry):
+            retries = retries._replace(backoff=error.delay, backoff_max=error.delay)
+        return FailedTry(step, *class_and_text(reported(error)), retries, earlier_tries)
 
 
 def check_retries(name: str, retries: object) -> None:
@@ -70,12 +73,7 @@ def check_retries(name: str, retries: object) -> None:
 
 
 def _interval(name: str, duration: Duration | None) -> str | None:
-    if duration is None:
-        return None
-    seconds = as_seconds(name, duration)
-    if seconds > _BACKOFF_MAX:
-        raise ValueError(f"{name} must be at most 365 days, not {duration!r}")
-    return f"{seconds:f} s"
+    return None if duration is None else as_wait(name, duration)
 
 
 def retries_for(step: str, options: StepOptions, of_handler: int | None) -> Retries | None:
@@ -100,6 +98,8 @@ def counts_as_try(error: BaseException) -> bool:
     """Has a step failed with this error? The others are decisions, or no fault of the step."""
     if not isinstance(error, Exception) or isinstance(error, (Reject, Snooze, Blameless)):
         return False
+    if isinstance(error, Retry):
+        return not lacks_extension(error)
     if state_for_server(error) is not None:
         return False
     return not (is_conflict(error) or sqlstate(error) == LEASE_LOST or lacks_extension(error))

@@ -32,6 +32,8 @@ _SECONDS_OF_UNITS = {
 _SECONDS_AFTER_MINUTES = rf"(?<![a-z])(?:m|mins?|minutes?)\s*{_NUMBER}$"
 _AMBIGUOUS = rf"\d,\d|(?:[a-z]\s*|\d\s+){_NUMBER}$"
 
+_WAIT_MAX = 365 * 86400  # seconds, as in queue_nack and job_fail_step
+
 # A number counts as a point in time only within so many seconds of now. So the usual ways to say
 # "for ever", such as 1e9, remain durations.
 _NEAR_NOW = 5 * 365 * 86400
@@ -132,3 +134,12 @@ def as_seconds(name: str, duration: object) -> float:
             f"not {duration!r}"
         )
     return seconds
+
+
+def as_wait(name: str, duration: object) -> str:
+    """Check the wait before a retry, which the server would see too late. Return its interval."""
+    is_past = isinstance(duration, timedelta) and duration < timedelta(0)
+    seconds = 0 if is_past else as_seconds(name, duration)
+    if seconds > _WAIT_MAX:
+        raise ValueError(f"{name} must be at most 365 days, not {duration!r}")
+    return f"{seconds:f}".rstrip("0").rstrip(".") + " s"

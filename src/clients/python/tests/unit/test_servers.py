@@ -11,6 +11,7 @@ from qlog_pg.db.servers import is_refusal_for_room
         ("FATAL:  no more connections allowed (max_client_conn)", True),  # PgBouncer
         ("FATAL:  max client connections reached", True),  # Supavisor
         ("FATAL:  the database system is starting up", False),
+        ('FATAL:  permission denied for database "shop"', False),
         ("connection failed: Connection refused", False),
     ],
 )

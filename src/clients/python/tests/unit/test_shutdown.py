@@ -14,6 +14,7 @@ class Popper(popping.Popper):
     def __init__(self, shutdown_ends_at: float, login_takes: float = 0) -> None:
         state = mock.MagicMock()
         state.backlog.is_stopping = state.servers.may_be_shutting_down = False
+        state.servers.is_locked_out = False
         state.stopped.wait = self.sleep
         super().__init__(state)
         self._is_prepared = True
