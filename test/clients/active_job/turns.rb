@@ -25,9 +25,9 @@ Job = Struct.new(:name, :seconds, :attempt, :pushed_at, :visible_at, :started_at
   end
 end
 
-# A queue whose retry_limit is 3. The lease of a message is its Job.
+# A queue whose retry_limit is 3. The lease of a message is its Job, and its id is the job's name.
 Server = Struct.new(:jobs) do
-  def take
+  def take(**)
     QlogAdapter.now += 0.01
     job = jobs.find { |each| !each.started_at && each.visible_at <= QlogAdapter.now }
     job && QlogAdapter::Message.new(job, job.name, nil, job.attempt)
@@ -36,6 +36,7 @@ Server = Struct.new(:jobs) do
   def insist(sql, *values)
     return values.last > 3 ? [[1]] : [] if sql.include?('retry_limit')
     return [[1]] if sql.include?('queue_renew')
+    return [[values.last == 'suspect' ? 4 : 0]] if sql.include?('expired_leases')
 
     job, delay = values
     job.visible_at = QlogAdapter.now + delay.to_f
@@ -48,11 +49,14 @@ class ModelWorker < QlogAdapter::Worker
   def work_off(jobs)
     QlogAdapter.now = 0
     @answers = Server.new(jobs)
+    @suspects = QlogAdapter::Suspects.new(@answers)
     @places = []
     step(@answers) until jobs.all?(&:started_at) || QlogAdapter.now > 1000
   end
 
   private
+
+  def warn(*) = nil
 
   def start(message)
     job = message.lease
@@ -78,15 +82,31 @@ class TurnsTest < Minitest::Test
 
   def test_neither_mails_nor_third_attempts_wait_for_long_jobs
     work_off(Array.new(3) { job('suspect', 2, attempt: 3) } + exports)
-    assert_operator longest_wait('mail'), :<, 3
+    assert_operator longest_wait('mail'), :<, 1
     assert_operator longest_wait('suspect'), :<, 20
   end
 
   def test_mails_wait_for_one_suspect_and_not_for_all
-    [3, 4].each do |attempt|
-      work_off(Array.new(10) { job('suspect', 10, attempt: attempt) })
-      assert_operator longest_wait('mail'), :<, 11
-    end
+    work_off(Array.new(10) { job('suspect', 10, attempt: 4) })
+    assert_operator longest_wait('mail'), :<, 11
+  end
+
+  def test_a_guest_holds_up_only_suspects_and_last_attempts
+    guarded = Array.new(5) { job('suspect', 10, attempt: 3) } + [job('last', 10, attempt: 4, at: 1)]
+    work_off(guarded)
+    assert_operator longest_wait('mail'), :<, 1
+    guarded.each { |job| assert_equal([job], guarded.select { job.overlaps?(_1) }) }
+  end
+
+  def test_a_guest_gets_its_turn_beside_a_stream_of_last_attempts
+    lasts = Array.new(200) { |second| job('last', 3, attempt: 4, at: second) }
+    work_off([job('suspect', 1, attempt: 3, at: 5), *lasts])
+    assert_operator longest_wait('suspect'), :<, 20
+  end
+
+  def test_other_failures_make_no_suspect
+    work_off(Array.new(5) { job('retry', 50, attempt: 3) })
+    assert_operator longest_wait('retry'), :<, 1
   end
 
   def test_a_last_attempt_runs_alone

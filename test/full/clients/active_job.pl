@@ -51,6 +51,20 @@ sub holds { return ($db->value("select $_[0]") // '') eq 't' }
 sub reason { return $db->value("select reason from qlog_dead_letters where payload->'arguments'->>0 = '$_[0]'") }
 sub await_held { return await("count(*) = $_[0] from pg_stat_activity where wait_event = 'PgSleep'") }
 
+# Lets the leases of all jobs of a queue expire, so many times.
+sub lose
+{
+	my ($queue, $jobs, $times) = @_;
+
+	foreach (1 .. $times)
+	{
+		$db->value("select lease_id from queue_pop('$queue', wait => '1 h')") foreach 1 .. $jobs;
+		$db->value("select count(queue_renew(lease_id, '1 ms')) from qlog_leases where queue = '$queue'");
+		$node->wait_until(sub { holds("leased = 0 from qlog_stat_queues where queue = '$queue'") }, 'the leases to expire');
+	}
+	return;
+}
+
 sub await
 {
 	my ($condition) = @_;
@@ -290,32 +304,34 @@ case "a job's last keepalive comes after a gap of 45 s, and the worker's own muc
 };
 
 case 'suspects stay retries, and do not wait for a job that ran before them' => sub {
+	$db->value("select queue_set('active_job.default', 'retry_limit', '1')");
 	job('long', 'hold');
 	await_held(1);
-	$db->value("select queue_create('suspects')");
+	$db->value(q{select queue_create('suspects', '{"retry_delay": 0}')});
 	foreach (1, 2)
 	{
 		$db->value(q{select queue_push('suspects', '{"job_class": "Script", "arguments": ["suspect", "sleep 1"]}')});
 	}
-	$db->value("select count(queue_nack(lease_id, array[message_id])) from queue_pop('suspects', 2)") while !holds("min(attempt) >= 2 from qlog_messages where queue = 'suspects'");
+	lose('suspects', 2, 2);
 	$db->value("select queue_rename('suspects', 'active_job.suspects')");
 	await("count(*) = 0 from qlog_messages where queue = 'active_job.suspects' and (select queue_cancel_delayed('active_job.suspects')) >= 0");
 	$db->value('delete from held');
 	ends_with('long suspect suspect', '');
+	$db->value("select queue_set('active_job.default', 'retry_limit', '0')");
 };
 
 # The worker's question about the suspect's retry limit hangs, as it would in an outage.
 case 'a suspect does not start if another worker has run it meanwhile' => sub {
 	job('a', q{
-		QlogAdapter::Worker.prepend(Module.new do
+		QlogAdapter::Suspects.prepend(Module.new do
 		  def last_attempt?(message)
-		    @answers.insist("DO 'BEGIN WHILE EXISTS (TABLE held) LOOP PERFORM pg_sleep(0.05); END LOOP; END'") if message.queue.end_with?('taken')
+		    @db.insist("DO 'BEGIN WHILE EXISTS (TABLE held) LOOP PERFORM pg_sleep(0.05); END LOOP; END'") if message.queue.end_with?('taken')
 		    super
 		  end
 		end)});
 	await('count(*) = 0 from qlog_messages');
 	$db->value(q{select queue_push('taken', '{"job_class": "Script", "arguments": ["suspect"]}')});
-	$db->value("select count(queue_nack(lease_id, retry_after => '0')) from queue_pop('taken')") while !holds("attempt >= 2 from qlog_messages where queue = 'taken'");
+	lose('taken', 1, 2);
 	$db->value("select queue_rename('taken', 'active_job.taken')");
 	await_held(1);
 	$db->value("select queue_renew(lease_id, '1 ms') from qlog_leases");
@@ -374,12 +390,9 @@ case 'a blocking call of the driver, or a new pool, does not keep a job from its
 case 'a third attempt joins a long job that has overtaken it, and mails go on' => sub {
 	my $push = q{select queue_push('thirds', '{"job_class": "Script", "arguments": ["%s", "%s"]}')};
 
-	$db->value("select queue_create('thirds')");
+	$db->value(q{select queue_create('thirds', '{"retry_delay": 0}')});
 	$db->value(sprintf $push, 'third', 'sleep 1') foreach 1, 2;
-	until (holds("min(attempt) >= 2 from qlog_messages where queue = 'thirds'"))
-	{
-		$db->value("select count(queue_nack(lease_id, array[message_id])) from queue_pop('thirds', 2)");
-	}
+	lose('thirds', 2, 2);
 	$db->value(sprintf $push, 'long', 'hold');
 	$db->value("select queue_rename('thirds', 'active_job.thirds')");
 	await("count(*) = 3 from notes");
@@ -457,11 +470,7 @@ if ($ENV{QLOG_RELEASE_RUN})
 	case 'jobs that have lost three attempts take turns with the others' => sub {
 		$db->value("select queue_set('active_job.default', 'retry_limit', '3')");
 		job('suspect', 'sleep 3') foreach 1 .. 3;
-		foreach (1 .. 3)
-		{
-			$db->value("select lease_id from queue_pop('active_job.default', wait => '1 h')") foreach 1 .. 3;
-			$db->value('select count(queue_nack(lease_id)) from qlog_leases');
-		}
+		lose('active_job.default', 3, 3);
 		job('other', "sleep 10; note 'done'");
 		$db->value('alter table notes add turn serial');
 		start();
