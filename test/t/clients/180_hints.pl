@@ -58,8 +58,9 @@ foreach my $case (
 	[ q{begin; select queue_create('r', '{"lease": "30"}')}, qr/"30 s" or "30 ms"/ ],
 	[ q{select queue_create('r', '{"lease": 30}')}, qr/with a unit/ ],
 	[ q{begin; select queue_transaction('[{"op": "push", "queue": "q", "payload": 1, "delay": "5"}]')}, qr/"5 s"/ ],
-	[ q{select queue_pop('q', lease => '30000')}, qr/"30000 ms"/ ],
-	[ q{call queue_wait('q', 30)}, qr/"30 s"/ ])
+	# These two only warn. The wait comes first, so that a message is ready and ends it.
+	[ q{call queue_wait('q', 30)}, qr/"30 s"/ ],
+	[ q{select queue_pop('q', lease => '30000')}, qr/"30000 ms"/ ])
 {
 	like(told($case->[0]), qr/HINT: .*$case->[1]/, "a hint for: $case->[0]");
 }
