@@ -11,4 +11,11 @@ export QLOG_NO_SKIPS=1
 # Share compiled objects among all clones. The Makefile uses relative paths, so an object does not depend on its clone's folder.
 export PATH=/usr/lib/ccache:$PATH CCACHE_DIR=${QLOG_CACHE:-/var/cache/qlog-tests}/objects CCACHE_NOHASHDIR=1 CCACHE_MAXSIZE=3G
 
-test/lib/deps.sh test git ccache
+# Recording where each variable lives, for a debugger, takes an eighth of GCC's time. The machine code is the same without.
+[[ ${CC:-} = *clang* ]] || export COPT=${COPT:--fno-var-tracking}
+
+test/lib/deps.sh test git ccache || return
+
+# In this mode, ccache does not preprocess a new file a second time. It then knows only our own headers, so the versions of the others count too.
+CCACHE_NAMESPACE=$(dpkg-query -W 'lib*-dev' 'postgresql-server-dev-*' | awk 'NF > 1' | cksum)
+export CCACHE_DEPEND=1 CCACHE_NAMESPACE
