@@ -6,13 +6,16 @@
 use strict;
 use warnings;
 
-use POSIX qw(WNOHANG);
+use POSIX qw(WNOHANG uname);
 
 my $PR_SET_CHILD_SUBREAPER = 36;
 my ($file, @command) = @ARGV;
 
+# syscall.ph has the number for any processor, but takes longer to load than many a test takes to run.
+my $prctl = { x86_64 => 157, aarch64 => 167 }->{ (uname)[4] } // (do('syscall.ph') && SYS_prctl());
+
 # A server leaves the process that has started it. It becomes a child of this one, so that its time counts.
-syscall(SYS_prctl(), $PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) if do 'syscall.ph';
+syscall($prctl, $PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) if $prctl;
 
 my $pid = fork // die "fork: $!\n";
 if ($pid == 0)

@@ -53,13 +53,13 @@ sub own_types
 	return keys %found;
 }
 
-# Names of types in the debug information of the objects.
+# Names of types in the debug information of the objects, outside their functions.
 sub foreign_types
 {
 	my (@objects) = @_;
 	my (%found, $typedef);
 	return unless @objects;
-	open(my $in, '-|', 'readelf', '--debug-dump=info', @objects) or die "readelf: $!\n";
+	open(my $in, '-|', 'readelf', '--debug-dump=info', '--dwarf-depth=2', @objects) or die "readelf: $!\n";
 	while (my $line = <$in>)
 	{
 		if ($line =~ /\(DW_TAG_(\w+)\)/)
