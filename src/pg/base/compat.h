@@ -234,6 +234,8 @@ qlog_next_proclock(int partition, PROCLOCK *after)
 #endif
 	void	   *next = after == NULL ? head->next : after->procLink.next;
 
+	/* The list is a ring, also while it is empty. */
+	Assert(next != NULL);
 	return next == head ? NULL : (PROCLOCK *) ((char *) next - offsetof(PROCLOCK, procLink));
 }
 
