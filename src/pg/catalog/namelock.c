@@ -20,7 +20,8 @@ typedef enum LockClass
 	LOCK_ROWS,
 	LOCK_RESTORE,
 	LOCK_PUSHES,
-	LOCK_DEAD_JOBS
+	LOCK_DEAD_JOBS,
+	LOCK_PURGE_CALLS
 } LockClass;
 
 static LOCKTAG
@@ -153,6 +154,12 @@ qlog_lock_dead_jobs(uint64 queue, LOCKMODE mode)
 	LOCKTAG		tag = namelock_tag(LOCK_DEAD_JOBS, MyDatabaseId, queue);
 
 	(void) LockAcquire(&tag, mode, false, false);
+}
+
+LOCKTAG
+qlog_tag_purge_calls(uint64 queue)
+{
+	return namelock_tag(LOCK_PURGE_CALLS, MyDatabaseId, queue);
 }
 
 bool

@@ -62,6 +62,9 @@ extern bool qlog_lock_pushes(uint64 queue, LOCKMODE mode, bool wait);
  */
 extern void qlog_lock_dead_jobs(uint64 queue, LOCKMODE mode);
 
+/* The tag that the call of a purge locks briefly (RowExclusiveLock), and that a seek keeps from its check to its end (ShareLock). */
+extern LOCKTAG qlog_tag_purge_calls(uint64 queue);
+
 /* Lock a stripe of stored rows (record.c) until the transaction ends. Returns false if it would have to wait. */
 extern bool qlog_lock_rows(uint32 stripe, bool wait);
 

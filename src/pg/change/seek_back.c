@@ -5,10 +5,14 @@
 #include "pg/change/seek_back.h"
 
 #include "miscadmin.h"
+#include "storage/proc.h"
 #include "utils/builtins.h"
 #include "utils/memutils.h"
 
+#include "pg/base/compat.h"
+#include "pg/base/pause.h"
 #include "pg/base/report.h"
+#include "pg/catalog/namelock.h"
 #include "pg/files/sleepers.h"
 #include "pg/group/dead_walk.h"
 #include "pg/group/group.h"
@@ -20,6 +24,8 @@
 
 #include "core/delivery/flight_walk.h"
 #include "core/state/range.h"
+
+#define PURGE_POLL_MS 10
 
 /* A staged seek that must be checked, unless a rollback has cut off its operation. */
 typedef struct Seek
@@ -327,6 +333,31 @@ back_resolve(Seek *seek)
 	return group != NULL;
 }
 
+/*
+ * Keep other transactions from calling a purge until this one ends. One that is open would remove what the seek makes ready. Most
+ * end at once, but a seek that waited without a limit would hang a client that has both connections.
+ */
+static void
+back_exclude_purges(const Seek *seek)
+{
+	LOCKTAG		tag = qlog_tag_purge_calls(seek->queue);
+
+	for (int waited_ms = 0;; waited_ms += PURGE_POLL_MS)
+	{
+		(void) LockAcquire(&tag, ShareLock, false, false);
+		if (!qlog_open_calls_other_purges(seek->queue, seek->partition))
+			return;
+		LockRelease(&tag, ShareLock, false);
+		if (waited_ms >= DeadlockTimeout)
+			ereport(ERROR,
+					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+					 errmsg("cannot seek in queue \"%.*s\" while another transaction purges it", QLOG_NAME(seek->queue_name)),
+					 errdetail("That purge would remove the messages that the seek makes ready, also those that were leased or postponed at its call."),
+					 errhint("Repeat the seek when that transaction has ended.")));
+		qlog_pause(PURGE_POLL_MS, QLOG_PAUSE_INTERRUPTIBLE, QLOG_WAIT_EVENT("QlogOtherCommit"));
+	}
+}
+
 static void
 back_check(const Seek *seek)
 {
@@ -356,7 +387,9 @@ qlog_seek_back_check(void)
 {
 	for (uint32 i = 0; i < nseeks; i++)
 	{
-		if (back_resolve(&seeks[i]))
-			back_check(&seeks[i]);
+		if (!back_resolve(&seeks[i]))
+			continue;
+		back_exclude_purges(&seeks[i]);
+		back_check(&seeks[i]);
 	}
 }

@@ -2,7 +2,8 @@
  * seek_back.h
  *		Refusing a seek back that would remove a job, or deliver a dead letter's message again (doc/internals/protocol.md, C30).
  *
- * The check runs at PRE_COMMIT, because the transaction may remove the dead letters after its seek.
+ * The check runs at PRE_COMMIT, because the transaction may remove the dead letters after its seek. It also refuses a seek
+ * beside the open purge of another transaction, and makes later purges wait for the end of this one.
  */
 #ifndef QLOG_CHANGE_SEEK_BACK_H
 #define QLOG_CHANGE_SEEK_BACK_H

@@ -50,7 +50,7 @@ calls_report_full(const char *detail, const char *hint)
 	qlog_unlock_state();
 	ereport(ERROR,
 			(errcode(ERRCODE_OUT_OF_MEMORY),
-			 errmsg("could not purge or seek"),
+			 errmsg("could not purge, seek or subscribe"),
 			 errdetail_internal("%s", detail),
 			 errhint("%s, or raise qlog.state_memory.%s", hint, qlog_ceiling_reminder())));
 	pg_unreachable();
@@ -120,6 +120,32 @@ qlog_open_calls_purge_takes(const QcPartition *partition, uint32 group, uint64 p
 			return true;
 	}
 	return false;
+}
+
+bool
+qlog_open_calls_other_purges(uint64 queue, uint64 partition)
+{
+	QcCall		last = {.queue = queue};
+	bool		purges = false;
+
+	qlog_lock_state_shared();
+	for (uint32 n = 1; !purges; n++)
+	{
+		const QcCall *call = qc_call_after(qlog_state, &last);
+
+		if (call == NULL || call->queue != queue)
+			break;
+		last = *call;
+		purges = last.kind == QC_CALL_PURGE && !last.is_logged && last.xid != calls_xid() &&
+			(partition == 0 || last.partition == 0 || last.partition == partition);
+		if (n % QC_WALK_SLICE == 0)
+		{
+			qlog_unlock_state();
+			qlog_lock_state_shared();
+		}
+	}
+	qlog_unlock_state();
+	return purges;
 }
 
 /*

@@ -1,6 +1,8 @@
 /*
  * calls.h
  *		The transaction's purges and seeks to the end, from their calls to its end (core/state/call.h, and C29 of the protocol).
+ *
+ * A subscription to new messages is such a seek, of a group that does not exist yet.
  */
 #ifndef QLOG_XACT_CALLS_H
 #define QLOG_XACT_CALLS_H
@@ -24,6 +26,9 @@ extern QcCall qlog_call_open(QcCall model);
  */
 extern uint64 qlog_open_calls_purge_below(const QcPartition *partition);
 extern bool qlog_open_calls_purge_takes(const QcPartition *partition, uint32 group, uint64 position);
+
+/* Has another transaction an open purge in the queue that includes this partition, or any if that is 0? Takes the state lock, shared. */
+extern bool qlog_open_calls_other_purges(uint64 queue, uint64 partition);
 
 /* At PRE_COMMIT, after all entries of the transaction: log the exemptions of its open calls. May raise 53200. */
 extern void qlog_open_calls_log(void);

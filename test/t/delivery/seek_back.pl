@@ -78,6 +78,35 @@ fill('forced');
 answer('forced', 'queue_reject(lease_id)');
 is(seek_to('forced', 'to_position => 0, force => true') . ' ' . jobs('forced'), 'ok 0 0 1 2 3', 'force keeps the letter and repeats its job');
 
+# Another transaction's purge would remove the job that the seek makes ready.
+my $purger = QlogWire->to($node);
+$db->value(q{set deadlock_timeout = '20 ms'});
+fill('raced');
+$db->value(q{select queue_push('raced', '4', 'other')});
+$db->value(q{select from queue_pop('raced', partition => '', lease => '1 h')});
+foreach my $purge ('', q{, ''})
+{
+	$purger->value("begin; select queue_purge('raced'$purge)");
+	is(seek_to('raced', $_), '55000', "an open purge('raced'$purge) stops a seek with $_") foreach 'to_position => 0', q{'', 0}, q{to_time => '2000-01-01'};
+	is(seek_to('raced', q{'other', 0}), $purge ? 'ok' : '55000', 'and in another partition only if it includes that');
+	$purger->value('rollback');
+}
+$db->value(q{begin; select queue_seek('raced', '', to_position => 0)});
+$purger->value(q{begin; select queue_purge('raced')});
+is(outcome('commit'), '55000', 'so does one that is called between the seek and its COMMIT');
+$purger->value('commit');
+is(jobs('raced'), '0', 'the leased job stays');
+
+fill('awaited');
+$db->value(q{set deadlock_timeout = '3 min'});
+$purger->value(q{begin; savepoint s; select queue_purge('awaited')});
+$db->send_query(q{select queue_seek('awaited', '', to_position => 2)});
+$node->poll_sql(q{select count(*) = 1 from pg_stat_activity where query ~ '^select queue_seek' and backend_xid is not null}) or die 'no seek';
+$purger->value('rollback to s');
+is(($db->result->{error} // 'ok') . ' ' . jobs('awaited'), 'ok 2 3', 'a seek waits for a purge that ends soon');
+$purger->value('commit');
+$db->value('reset deadlock_timeout');
+
 # The form with force must not make a call of the other one ambiguous, or be a way around its privileges.
 is($db->execute('select queue_seek($1, $2, $3, $4)', [], 'older', '', '', 0)->{error}, undef, 'arguments without types find their function');
 $db->value(q{create role manager; select queue_grant('forced', 'manager', 'manage');
