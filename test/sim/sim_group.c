@@ -206,7 +206,7 @@ is_busy(const QcState *st, const QcPartition *partition)
 	return busy;
 }
 
-/* Most purges, and seeks to the end of all partitions, get a call. The others are logged as by pgmq and by earlier releases. */
+/* Most purges, subscriptions to new messages, and seeks to the end of all partitions get a call. The others are logged as by pgmq and by earlier releases. */
 static void
 open_call(SimProc *p, const QcQueue *queue, uint64_t xid, SimChanging *changing)
 {
@@ -220,6 +220,11 @@ open_call(SimProc *p, const QcQueue *queue, uint64_t xid, SimChanging *changing)
 		model.kind = QC_CALL_SEEK;
 		model.group = (uint32_t) changing->effect.seek.group;
 	}
+	else if (changing->kind == QC_EFFECT_GROUP_CREATE && changing->change.start == SIM_FROM_NEW)
+	{
+		model.kind = QC_CALL_SEEK;
+		model.group = QC_NO_GROUP;
+	}
 	else
 		return;
 	if (sim_chance(p->world, 20) || (changing->call = qc_call_open(st, model)) == NULL)
@@ -229,8 +234,10 @@ open_call(SimProc *p, const QcQueue *queue, uint64_t xid, SimChanging *changing)
 		changing->effect.purge.called_at = changing->call->at;
 		changing->effect.purge.called_after = model.seq;
 	}
-	else
+	else if (changing->kind == QC_EFFECT_SEEK)
 		changing->effect.seek.start_at = changing->call->at;
+	else
+		changing->effect.create.start_at = changing->call->at;
 	changing->change.called = ++p->world->oracle->clock;
 	p->world->oracle->clock++;
 	for (uint32_t number = 0; number < p->world->config.partitions; number++)

@@ -62,6 +62,18 @@ judge_group_reach(QcState *st, const QcPartition *partition, const QcGroup *grou
 	return position < partition->stable ? position : partition->stable;
 }
 
+/* Is a transaction subscribing a group to new messages? It will get those since its call, which the others may have finished. */
+static bool
+judge_awaits_group(const QcState *st, const QcPartition *partition)
+{
+	for (const QcCall *call = NULL; st->calls != 0 && (call = qc_call_next(st, partition, call)) != NULL && call->partition == 0;)
+	{
+		if (call->kind == QC_CALL_SEEK && !call->is_logged && call->group == QC_NO_GROUP)
+			return true;
+	}
+	return false;
+}
+
 /*
  * Collect the live groups, and limit both bounds to settled positions. done_to is further limited
  * to the reach of the slowest group.
@@ -99,7 +111,7 @@ judge_begin(Judge *j, const QcRetainBounds *bounds)
 	}
 
 	/* Nobody has finished anything in a queue without groups. */
-	if (j->n == 0)
+	if (j->n == 0 || judge_awaits_group(j->st, j->partition))
 		j->done_to = 0;
 }
 

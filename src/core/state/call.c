@@ -123,6 +123,8 @@ qc_call_of_item(const QcUnsettledItem *item)
 		return (QcCall) {.kind = QC_CALL_PURGE, .queue = item->first, .partition = item->partition, .at = item->due, .seq = item->called_after};
 	if (item->kind == QC_UNSETTLED_GROUP_SEEK)
 		return (QcCall) {.kind = QC_CALL_SEEK, .queue = item->partition, .at = item->called_at, .successor = (uint32_t) item->first};
+	if (item->kind == QC_UNSETTLED_GROUP_CREATE)
+		return (QcCall) {.kind = QC_CALL_SEEK, .queue = item->partition, .at = item->called_at, .successor = item->group};
 	if (item->kind == QC_UNSETTLED_SKIP)
 		return (QcCall) {.kind = QC_CALL_SEEK, .queue = item->first, .partition = item->partition, .at = item->called_at};
 	return (QcCall) {0};

@@ -1,6 +1,6 @@
 /*
  * call.h
- *		The calls of purges and of seeks to the end, and the messages that are exempt from them (doc/internals/protocol.md, C29).
+ *		The calls of purges, seeks to the end and subscriptions, and the messages that are exempt from them (doc/internals/protocol.md, C29).
  *
  * Such a call takes effect at its COMMIT, but must leave alone what has come since the call. Finding out at the call how all
  * partitions stand would take too long. So a QcCall stays in the state, and each later change adds an exemption to it.
@@ -23,7 +23,7 @@
 typedef enum QcCallKind
 {
 	QC_CALL_PURGE,
-	QC_CALL_SEEK
+	QC_CALL_SEEK				/* also a subscription to new messages, whose group is QC_NO_GROUP */
 } QcCallKind;
 
 /* A call is named by its queue, its partition and its time. It is an object of the class UNSETTLED_ITEM. */

@@ -47,7 +47,7 @@ typedef struct QcUnsettledItem
 		uint64_t	lease;		/* id */
 		uint64_t	replaced;	/* FINISH: 0, or a QC_ITEM_* value */
 		uint64_t	called_after;	/* PURGE: the newest seq at its call */
-		int64_t		called_at;	/* SKIP, and GROUP_SEEK to the end: the time of its call */
+		int64_t		called_at;	/* SKIP, GROUP_SEEK, GROUP_CREATE: the time of a call, or 0 */
 	};
 	uint64_t	partition;		/* id; for queue items the queue's id */
 	uint64_t	first;

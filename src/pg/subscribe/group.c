@@ -4,7 +4,7 @@
  *
  * They take effect at COMMIT, together with the transaction's table changes. That happens at the
  * seq of its decision (core/commit/order.h), so every push is either before or after them.
- * A new group may start earlier than that (pg/xact/new_groups.h).
+ * But the end of a queue is the end at the call (pg/xact/calls.h, pg/xact/new_groups.h).
  */
 #include "postgres.h"
 
@@ -125,6 +125,28 @@ group_parse_start(FunctionCallInfo fcinfo)
 	return group_start_from_time(group_parse_timestamp(start));
 }
 
+/* Open the call of a seek to the end or of a subscription to new messages, and return its time. Takes the state lock. */
+static int64
+group_open_call(const QlogLockedGroup *group, uint64 partition)
+{
+	QcCall		call = {.kind = QC_CALL_SEEK, .queue = group->queue.id, .partition = partition, .group = QC_NO_GROUP};
+	const QcGroup *present;
+
+	qlog_call_prepare();
+	qlog_lock_state();
+
+	/*
+	 * After an earlier seek of this transaction, group->id is that of a successor, which no pop
+	 * sees.
+	 */
+	present = group->found == QLOG_GROUP_MISSING ? NULL : qlog_group_in_state(group->queue.id, group->name);
+	if (present != NULL)
+		call.group = (uint32) present->id;
+	call = qlog_call_open(call);
+	qlog_unlock_state();
+	return call.at;
+}
+
 /* Stage the creation of a group, or return false if it exists. Makes the transaction joint. */
 Datum
 queue_subscribe(PG_FUNCTION_ARGS)
@@ -141,6 +163,8 @@ queue_subscribe(PG_FUNCTION_ARGS)
 		qlog_locked_group_release(&group);
 		PG_RETURN_BOOL(false);
 	}
+	if (place.start == QC_START_NEW && !group.queue.own)
+		place.start_at = group_open_call(&group, 0);
 	qlog_group_stage(&group.queue, group.queue_name, group.name, place.start, place.start_at);
 
 	/* The commit must see that a push has followed, so none may join an earlier operation. */
@@ -169,28 +193,6 @@ group_parse_seek_target(FunctionCallInfo fcinfo)
 	if (PG_GETARG_INT64(ARG_TO_POSITION) == 0)
 		return (GroupStart) {QC_START_OLDEST, 0};
 	return (GroupStart) {QC_START_POSITION, PG_GETARG_INT64(ARG_TO_POSITION)};
-}
-
-/* Open the call of a seek to the end, and return its time. Takes the state lock. */
-static int64
-group_open_call(const QlogLockedGroup *group, uint64 partition)
-{
-	QcCall		call = {.kind = QC_CALL_SEEK, .queue = group->queue.id, .partition = partition, .group = QC_NO_GROUP};
-	const QcGroup *present;
-
-	qlog_call_prepare();
-	qlog_lock_state();
-
-	/*
-	 * After an earlier seek of this transaction, group->id is that of a successor, which no pop
-	 * sees.
-	 */
-	present = qlog_group_in_state(group->queue.id, group->name);
-	if (present != NULL)
-		call.group = (uint32) present->id;
-	call = qlog_call_open(call);
-	qlog_unlock_state();
-	return call.at;
 }
 
 /* Stage a seek in all partitions, which replaces the group with a successor. */

@@ -1,4 +1,4 @@
-# A group that begins with what is new: a message comes to it when its push commits after the subscription does. Names of
+# A group that begins with what is new: a message comes to it when its push commits after the call of the subscription. Names of
 # groups are taken one transaction at a time.
 setup
 {

@@ -1,5 +1,5 @@
 # A purge and a seek to the end take only what was there at their call, also if the server is killed during their COMMIT.
-# The other calls that take effect at COMMIT leave later messages alone too.
+# A new group gets what came after its call. The other calls that take effect at COMMIT leave later messages alone.
 
 use strict;
 use warnings;
@@ -95,6 +95,39 @@ foreach my $case ([ all => '' ], [ one => q{, 'a'} ])
 	is($db->result->{rows}[0][0], 7, "$queue: a consumer goes on when the seek is rolled back");
 }
 
+sub got
+{
+	return $db->value("select coalesce(string_agg(payload::text, ' ' order by payload::text::int), '')
+		from queue_pop('$_[0]', 1000, 'new', max_partitions => 1000, auto_ack => true)");
+}
+
+sub await_removal { return $node->poll_sql("select sum(next_position - first_position) = 0 from qlog_stat_partitions where queue = '$_[0]'") }
+
+$node->sql(q{alter system set qlog.retention_naptime = '10 ms'; select pg_reload_conf()});
+push_to('joined', 'a', 1);
+$admin->value(q{begin; select queue_push('joined', '2', 'own'); select queue_subscribe('joined', 'new'); select queue_push('joined', '3', 'own')});
+push_to('joined', 'a', 4);
+push_to('joined', 'b', 5);
+is(drain('joined'), '1 4 5', 'the other groups go on beside an uncommitted subscription');
+
+# Retention has passed all queues once it has twice emptied another one.
+foreach (1, 2)
+{
+	push_to('witness', 'a', 0), drain('witness');
+	await_removal('witness') or die 'no retention';
+}
+$admin->value('commit');
+push_to('joined', 'a', 6);
+is($db->value(q{select lag from qlog_stat_consumer_groups where queue = 'joined' and consumer_group = 'new'}), 4, 'the lag of the new group is exact');
+is(got('joined'), '3 4 5 6', 'it gets what was pushed after its call, even if the others have finished that');
+
+$admin->value(q{begin; select queue_subscribe('joined', 'undone')});
+push_to('joined', 'a', 7);
+$admin->value('rollback');
+drain('joined'), got('joined');
+ok(await_removal('joined'), 'one that is rolled back keeps nothing');
+$node->sql('alter system reset qlog.retention_naptime; select pg_reload_conf()');
+
 # More partitions are exempt than one hold of the state lock takes. The first round is not killed.
 my $round = 0;
 foreach my $point (undef, 'commit-event-before-settle', 'commit-event-between-sweeps')
@@ -106,7 +139,7 @@ foreach my $point (undef, 'commit-event-before-settle', 'commit-event-between-sw
 	$many->(1, 300);
 	push_to("${queue}_sought", 'a', 1);
 	my @leases = map { lease_of($queue, $_) } 298, 299;
-	$admin->value("begin; select queue_purge('$queue'), queue_seek('${queue}_sought', '', to_end => true)");
+	$admin->value("begin; select queue_purge('$queue'), queue_seek('${queue}_sought', '', to_end => true), queue_subscribe('$queue', 'new')");
 	$many->(301, 599);
 	push_to("${queue}_sought", 'a', 2);
 	$db->value("select queue_nack($leases[0], null, '0')");
@@ -138,9 +171,10 @@ foreach my $point (undef, 'commit-event-before-settle', 'commit-event-between-sw
 	}
 
 	my $what = defined $point ? "after a kill at $point" : 'with many partitions';
-	is(lag($queue) . ' ' . purged($queue), '303 298', "$what, the figures are right");
+	is(lag($queue) . ' ' . purged($queue), 303 + 301 . ' 298', "$what, the figures are right");
 	is(drain($queue), join(' ', 298, 299, 301 .. 601), "$what, the purge has left what came later");
 	is(drain("${queue}_sought"), '2 3', "$what, so has the seek");
+	is(got($queue), join(' ', 301 .. 601), "$what, the new group has it too");
 }
 
 sub kill_job { push_to($_[0], 'a', $_[1]); return $db->value('select queue_reject(' . lease_of($_[0], 'a') . ')') }
