@@ -80,7 +80,29 @@ qc_withhold(QcState *st, QcWithheld *message, int64_t until, int64_t monotonic)
 	}
 	timer->withholds = 1;
 	flight->given_back_by = message->lease;
+	message->due = flight->due;
 	return true;
+}
+
+void
+qc_withhold_reschedule(QcState *st, QcFlight *flight, int64_t due, int64_t monotonic)
+{
+	const QcTimer *timer = flight->state == QC_FLIGHT_WAITING ? QC_AT(st, QcTimer, flight->timer) : NULL;
+	const QcCursor *cursor = QC_AT(st, QcCursor, flight->cursor);
+	const QcGroup *group = QC_AT(st, QcGroup, cursor->group);
+	QcWithheld	message = {.partition = QC_AT(st, QcPartition, cursor->partition)->id, .position = flight->position, .group = group->id};
+	int64_t		until = monotonic + QC_AT(st, QcQueue, group->queue)->options.value[QC_OPT_LEASE];
+
+	/* The timer shows the end of the withholding, unless the message's own delay is longer. */
+	if (timer != NULL && timer->withholds)
+	{
+		message.lease = flight->given_back_by;
+		if (timer->tick < (uint64_t) until / QC_TICK_US)
+			until = (int64_t) timer->tick * QC_TICK_US;
+	}
+	qc_flight_reschedule(st, flight, due, monotonic);
+	if (message.lease != 0)
+		(void) qc_withhold(st, &message, until, monotonic);
 }
 
 /* Return the message's flight if it is still withheld. By now another transaction may withhold it, for a later lease. */
@@ -114,11 +136,19 @@ qc_withhold_end(QcState *st, const QcWithheld *message)
 		return;
 	timer = QC_AT(st, QcTimer, flight->timer);
 	timer->withholds = 0;
-	if (message->own_tick == 0)
+	if (flight->due == message->due ? message->own_tick == 0 : flight->due == 0)
 	{
 		qc_timer_disarm(st, &flight->timer);
 		qc_flight_due(st, flight);
 		return;
+	}
+
+	/* After a reschedule, the timer is right unless the withholding has set it later. */
+	if (flight->due != message->due)
+	{
+		if (flight->due >= (int64_t) timer->tick * QC_TICK_US + st->wall_offset)
+			return;
+		own_time = flight->due > st->wall_offset ? flight->due - st->wall_offset : 0;
 	}
 	qc_timer_postpone(st, timer, own_time);
 	qc_timers_call(st, own_time);

@@ -21,10 +21,11 @@ typedef struct QcWithheld
 	uint64_t	group;
 	uint64_t	lease;			/* that it has left */
 	uint64_t	own_tick;		/* of the timer wheel, at which its own delay ends; 0 = it has none */
+	int64_t		due;			/* QcFlight.due, which only a reschedule changes */
 } QcWithheld;
 
 /*
- * Withhold the message that the first four fields name, at least until the monotonic time `until`, and fill in the last.
+ * Withhold the message that the first four fields name, at least until the monotonic time `until`, and fill in the others.
  * Call this in the hold that has put it back. Returns false if it does not wait, or if there is no memory for a timer.
  */
 extern bool qc_withhold(QcState *st, QcWithheld *message, int64_t until, int64_t monotonic);
@@ -32,7 +33,10 @@ extern bool qc_withhold(QcState *st, QcWithheld *message, int64_t until, int64_t
 /* Is the message still withheld? Then it has not been delivered since. */
 extern bool qc_withhold_lasts(QcState *st, const QcWithheld *message);
 
-/* Give the message its own time again. Does nothing if it has fallen due, or was removed or rescheduled meanwhile. */
+/* Like qc_flight_reschedule, but a withheld flight stays so, for at most the time of one more lease. */
+extern void qc_withhold_reschedule(QcState *st, QcFlight *flight, int64_t due, int64_t monotonic);
+
+/* Give the message its own time again. Does nothing if it has fallen due, or was removed meanwhile. */
 extern void qc_withhold_end(QcState *st, const QcWithheld *message);
 
 /* The timer of a flight has fired. If it withholds the flight for a lease that still runs, set it later and return true. */

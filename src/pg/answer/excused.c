@@ -8,7 +8,6 @@
 #include "lib/ilist.h"
 #include "utils/memutils.h"
 
-#include "pg/answer/lease_ids.h"
 #include "pg/shared/shmem.h"
 
 #include "core/state/acked.h"
@@ -73,9 +72,10 @@ excused_add(const uint64 *keys, uint32 n)
 	qlog_unlock_state();
 }
 
-static bool
-excused_has(uint64 key)
+bool
+qlog_excused_has(uint64 lease, const uint8 *id)
 {
+	uint64		key = qc_acked_key(lease, id, 1);
 	const Bucket *bucket = &buckets[key % BUCKETS];
 	bool		is_found = false;
 
@@ -133,22 +133,4 @@ qlog_excused_note_at_commit(uint64 lease, const QlogLeasedId **messages, uint32 
 	rejected->forget = (MemoryContextCallback) {.func = excused_forget_reject, .arg = rejected};
 	MemoryContextRegisterResetCallback(CurTransactionContext, &rejected->forget);
 	dlist_push_tail(&rejects, &rejected->node);
-}
-
-bool
-qlog_excused_or_held(uint64 lease, Datum message_ids, const QlogLeasedId **held, uint32 n)
-{
-	uint32		nids;
-	uint8	   *ids = qlog_ids_sorted(message_ids, &nids);
-	uint8	   *held_ids = palloc((Size) n * QC_ID_SIZE);
-
-	for (uint32 i = 0; i < n; i++)
-		memcpy(held_ids + (size_t) i * QC_ID_SIZE, held[i]->id, QC_ID_SIZE);
-	qsort(held_ids, n, QC_ID_SIZE, qlog_ids_compare);
-	for (const uint8 *id = ids; id < ids + (size_t) nids * QC_ID_SIZE; id += QC_ID_SIZE)
-	{
-		if (qlog_ids_find(id, held_ids, n) < 0 && !excused_has(qc_acked_key(lease, id, 1)))
-			return false;
-	}
-	return true;
 }

@@ -13,8 +13,8 @@
 #include "pg/log/append.h"
 #include "pg/log/flush.h"
 #include "pg/log/heartbeat.h"
-#include "pg/answer/excused.h"
 #include "pg/answer/lease.h"
+#include "pg/answer/strays.h"
 #include "pg/shared/consumers.h"
 #include "pg/shared/shmem.h"
 #include "pg/xact/claims.h"
@@ -191,7 +191,7 @@ late_list_held(Late *late, const QlogLeasedId **messages, uint32 n)
 
 /*
  * List the named messages that the lease held at its end. Returns false if an id is not among them, and may be that of a
- * lost or an acknowledged message. The session's cache may also know messages that had left the lease before its end.
+ * lost message. The session's cache may also know messages that had left the lease before its end.
  */
 static bool
 late_list_named(Late *late, Datum message_ids)
@@ -210,10 +210,10 @@ late_list_named(Late *late, Datum message_ids)
 	named = qlog_lease_ids_match(known, ids, nids, &nnamed);
 	if (!late_list_held(late, named, nnamed))
 		return false;
+	if (late->judge.is_ack)
+		qlog_strays_note(late->lease, first->had_acks, message_ids, named, late->nlocs);
 	if (late->nlocs >= qlog_lease_count_ids(message_ids))
 		return true;
-	if (late->judge.is_ack && first->had_acks && !qlog_excused_or_held(late->lease, message_ids, named, late->nlocs))
-		return false;
 	return known->n >= first->nheld && !first->had_lost && !first->had_followers;
 }
 
@@ -372,21 +372,21 @@ qlog_late_has_missed(uint64 id, bool by_id)
 	return has_missed;
 }
 
-bool
-qlog_late_names_acked(uint64 id, Datum message_ids)
+void
+qlog_late_note_strays(uint64 id, Datum message_ids)
 {
 	QlogLease	lease;
 
-	return qlog_lease_look(id, false, true, message_ids, &lease) && lease.has_acks &&
-		!qlog_excused_or_held(id, message_ids, lease.named, lease.nlocs);
+	if (qlog_lease_look(id, false, true, message_ids, &lease))
+		qlog_strays_note(id, lease.has_acks, message_ids, lease.named, lease.nlocs);
 }
 
 /* List the messages that the answer means, and keep the free ones. Unless it returns QC_FATE_FREE, the list is void. */
 static QcFate
 late_judge(Late *late, bool by_id, Datum message_ids)
 {
-	if (by_id && late->judge.is_ack && qlog_late_names_acked(late->lease, message_ids))
-		return QC_FATE_LOST;
+	if (by_id && late->judge.is_ack)
+		qlog_late_note_strays(late->lease, message_ids);
 	if (!late_find_lease(late))
 		return qlog_late_has_missed(late->lease, by_id) ? QC_FATE_LOST : QC_FATE_ANSWERED;
 

@@ -32,8 +32,8 @@ extern QlogLateAnswer qlog_late_answer(uint64 lease, bool by_id, Datum message_i
 /* May an answer that lacks a message have missed it? This looks at no single message, and takes none. */
 extern bool qlog_late_has_missed(uint64 lease, bool by_id);
 
-/* May a uuid[] name a message of this running lease that an earlier transaction has acknowledged (excused.h)? */
-extern bool qlog_late_names_acked(uint64 id, Datum message_ids);
+/* If the lease still runs, note the ids of an ack's uuid[] that it does not hold (strays.h). */
+extern void qlog_late_note_strays(uint64 id, Datum message_ids);
 
 /* Stage an ack whose argument `strict` is NULL, and return the number of its messages. The caller must deal with *is_void. */
 extern int64 qlog_late_ack(uint64 lease, bool by_id, Datum message_ids, bool *is_void);

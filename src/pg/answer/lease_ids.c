@@ -118,6 +118,25 @@ ids_prepare_table(void)
 	others = hash_create("qlog message ids", 16, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 }
 
+bool
+qlog_id_at(const QlogLocation *loc, uint8 *id)
+{
+	QcMessage	message;
+	int64_t		created_at;
+	QcError		err;
+
+	if (qlog_shared_ids_find(loc->partition, loc->position, id))
+		return true;
+	if (qlog_fetch_try(loc, &message, &created_at, &err) == QC_OK)
+	{
+		memcpy(id, message.id, QC_ID_SIZE);
+		return true;
+	}
+	if (err.code != QC_NOTFOUND && !qlog_fetch_lost(err.code))
+		qlog_report(ERROR, &err, "could not read a message");
+	return false;
+}
+
 /* The lease enters the table last, so an error leaves no incomplete entry. */
 QlogLeaseIds *
 qlog_lease_ids_read(uint64 lease, const QlogLocation *locs, uint32 n)
@@ -131,17 +150,10 @@ qlog_lease_ids_read(uint64 lease, const QlogLocation *locs, uint32 n)
 	for (uint32 i = 0; i < n; i++)
 	{
 		uint8		id[QC_ID_SIZE];
-		QcMessage	message;
-		int64_t		created_at;
-		QcError		err;
 
 		CHECK_FOR_INTERRUPTS();
-		if (qlog_shared_ids_find(locs[i].partition, locs[i].position, id))
+		if (qlog_id_at(&locs[i], id))
 			ids_append(&known, &locs[i], id);
-		else if (qlog_fetch_try(&locs[i], &message, &created_at, &err) == QC_OK)
-			ids_append(&known, &locs[i], message.id);
-		else if (err.code != QC_NOTFOUND && !qlog_fetch_lost(err.code))
-			qlog_report(ERROR, &err, "could not read a message");
 	}
 	entry = hash_search(others, &lease, HASH_ENTER, NULL);
 	*entry = known;

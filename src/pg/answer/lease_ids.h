@@ -31,9 +31,12 @@ extern void qlog_lease_remember(uint64 lease, const QlogLocation *locs, const ui
 extern void qlog_lease_ids_share(void);
 
 /*
- * Find the ids of all n messages of a lease that is not cached, and store them. Those that no pop has shared
- * are read from the log. Lost and removed messages are then left out, and other read errors are raised.
+ * Find the id of one message. Unless a pop has shared it, it is read from the log. Returns false for a lost or removed
+ * message, and raises other read errors.
  */
+extern bool qlog_id_at(const QlogLocation *loc, uint8 *id);
+
+/* Find the ids of all n messages of a lease that is not cached in that way, and store them. */
 extern QlogLeaseIds *qlog_lease_ids_read(uint64 lease, const QlogLocation *locs, uint32 n);
 
 /* Return the ids of a lease, or NULL if they are not cached. */

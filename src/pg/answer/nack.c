@@ -34,6 +34,7 @@
 #include "pg/trace/capture.h"
 #include "pg/xact/given_back.h"
 #include "pg/xact/put_back.h"
+#include "pg/xact/require_ack.h"
 #include "pg/xact/stage_answer.h"
 #include "pg/xact/xact_leases.h"
 
@@ -60,6 +61,7 @@ typedef struct Answer
 	int64		given;			/* messages given back by all slices so far */
 	const QlogLease *withheld;	/* the messages of this entry if they must be withheld, or NULL */
 	QlogLetters *letters;		/* the exhausted messages, or NULL */
+	bool		may_count_late; /* it is a worker's release, whose rows are the progress of its job */
 	bool		is_cut_short;	/* out: the last try has found the lease gone, or a message pinned */
 	bool		reason_dropped; /* out: some message is without it */
 	bool		costs_attempt;	/* it does, unless the messages have failed as a batch */
@@ -669,11 +671,29 @@ nack_try(Answer *answer, bool by_id, Datum ids)
 		qlog_excused_note(lease.id, lease.named, lease.nlocs);
 }
 
+/*
+ * Judge a release that follows rows, and has found none of its messages, as a late ack (late_answer.h). Returns the heir, which
+ * has those that nobody has taken since, or 0. A nack is not judged so: its rows tell of a failure, which is often that very miss.
+ */
+static uint64
+nack_inherit_for_release(const Answer *answer, bool by_id, Datum ids)
+{
+	QlogLateAnswer late = qlog_late_answer(answer->lease, by_id, ids, false);
+
+	/* In an ordered partition, an earlier call may have taken these messages along. */
+	if (late.has_missed && !qlog_given_back_has(answer->lease))
+		qlog_missed_release_note(answer->lease);
+	if (late.heir != 0)
+		qlog_given_back_pass_on(late.heir);
+	return late.heir;
+}
+
 /* Repeat nack_try() until no other transaction is committing an answer to its messages. */
 static void
 nack_give_back(Answer *answer, bool by_id, Datum ids)
 {
 	const QcNack *nack = &answer->nack;
+	uint64		heir = 0;
 
 	if (nack->reason.len > 0)
 		qlog_failure_make_room();
@@ -682,8 +702,15 @@ nack_give_back(Answer *answer, bool by_id, Datum ids)
 	{
 		nack_try(answer, by_id, ids);
 	} while (nack_waited(answer));
+	if (answer->may_count_late && answer->given == 0 && qlog_given_back_guards(answer->lease))
+		heir = nack_inherit_for_release(answer, by_id, ids);
 	if (answer->is_cut_short)
 		qlog_late_give_back(answer->lease, by_id, ids);
+	if (heir != 0)
+	{
+		answer->lease = answer->nack.lease = heir;
+		nack_try(answer, false, (Datum) 0);
+	}
 	if (answer->reason_dropped)
 		ereport(WARNING,
 				(errcode(ERRCODE_OUT_OF_MEMORY),
@@ -696,6 +723,15 @@ int64
 qlog_give_back(const QcNack *nack, bool by_id, Datum ids)
 {
 	Answer		answer = {.lease = nack->lease, .nack = *nack, .costs_attempt = nack->spared == 0};
+
+	nack_give_back(&answer, by_id, ids);
+	return answer.given;
+}
+
+int64
+qlog_release(const QcNack *nack, bool by_id, Datum ids)
+{
+	Answer		answer = {.lease = nack->lease, .nack = *nack, .may_count_late = true};
 
 	nack_give_back(&answer, by_id, ids);
 	return answer.given;

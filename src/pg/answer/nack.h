@@ -12,6 +12,9 @@
 /* Give back the messages of nack->lease, or only those in the array `ids`. Returns their number. */
 extern int64 qlog_give_back(const QcNack *nack, bool by_id, Datum ids);
 
+/* The same for queue_release. If its transaction has changed rows, a late one counts or misses, as an ack does. */
+extern int64 qlog_release(const QcNack *nack, bool by_id, Datum ids);
+
 /*
  * The same after a conflict. The consumer group decides whether that counts, but only if `may_count` is set
  * (core/delivery/conflict.h). Several messages come again singly or in halves. *costs_attempt is set if

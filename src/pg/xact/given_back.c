@@ -69,6 +69,13 @@ qlog_given_back_begin(uint64 lease)
 	given.has_rows = qlog_xact_has_rows() || given_statement_writes();
 }
 
+void
+qlog_given_back_pass_on(uint64 heir)
+{
+	given_note_lease(given.called_for);
+	given.called_for = heir;
+}
+
 bool
 qlog_given_back_has(uint64 lease)
 {

@@ -18,6 +18,9 @@
 /* An SQL function is about to give back messages of this lease. */
 extern void qlog_given_back_begin(uint64 lease);
 
+/* That call is late, and has found its messages for this heir (pg/answer/late_answer.h), from which it gives them back. */
+extern void qlog_given_back_pass_on(uint64 heir);
+
 /* Has such a call of this transaction found messages of the lease? */
 extern bool qlog_given_back_has(uint64 lease);
 

@@ -138,8 +138,44 @@ foreach my $delay ('0', '2 h', 'infinity')
 	$lease = leased(1);
 	$worker->value("begin; $write; select queue_release($lease, delay => '$delay')");
 	$other->value("update qlog_messages set visible_at = now() where queue = '$queue'");
-	is(popped() . '|' . $worker->query('commit')->{error}, '1|1|QL001', "no rows commit if a message with the delay $delay is rescheduled and delivered");
+	is(popped(), '0|0', "a message with the delay $delay stays withheld if it is rescheduled");
+	is(($worker->query('commit')->{error} // 'done') . '|' . popped(q{, wait => '5 s'}), 'done|1|1', 'and is due at COMMIT');
 }
+
+# Makes the lease expire.
+sub expired
+{
+	$worker->value("select queue_renew($_[0], '1 ms')");
+	$node->poll_sql("select count(*) = 0 from qlog_leases where lease_id = $_[0]") or die 'the lease does not expire';
+	return $_[0];
+}
+
+$lease = expired(leased(1));
+is($worker->value("begin; $write; select queue_release($lease)") . '|' . popped(), '1|0|0', 'a late release after rows withholds a message that nobody has taken');
+is(($worker->query('commit')->{error} // 'done') . '|' . popped(), 'done|1|1', 'and commits');
+
+foreach my $next ('', ', auto_ack => true')
+{
+	$lease = expired(leased(1));
+	popped($next);
+	is($worker->query("$write; select queue_release($lease)")->{error}, 'QL001', "its rows do not commit after a pop$next");
+	is($worker->query("$write; select $_($lease)")->{error}, undef, "those beside a late $_ do") foreach 'queue_nack', 'queue_fail';
+	is($worker->query("select queue_release($lease)")->{error}, undef, 'and so does a release without rows');
+}
+
+$lease = expired(leased(2));
+my $taken = $other->value("select message_id from queue_pop('$queue')");
+my $done = $other->value("select message_id from qlog_messages where queue = '$queue' and consumer_group = '' and state <> 'leased'");
+is($worker->query("$write; select queue_release($lease, '{$taken}'); select queue_ack($lease, '{$done}')")->{error}, undef,
+	'rows beside the ack of one job commit, although the release of another has missed');
+
+$lease = leased(1);
+$worker->value("select queue_ack($lease)");
+is($worker->query("$write; select queue_release($lease)")->{error}, undef, 'the release of a finished lease is no miss');
+
+$lease = leased(3, key => q{'key'});
+is($worker->query("$write; select queue_release($lease, array[message_id]) from (select message_id from qlog_messages
+	where queue = '$queue' and consumer_group = '' order by position) m")->{error}, undef, 'nor is that of messages which an earlier release has taken along');
 
 # The lease of a third message shows when the first time of the worker's lease has passed.
 foreach my $delay ('0', '1100 ms')

@@ -93,6 +93,48 @@ is($popper->value('select ' . call('queue_ack(JOBS)', 0, 1)), 1, 'without rows, 
 is(pay($popper, 'queue_ack(JOBS, strict => false)', 0, 2), 1, 'and with strict => false, its rows commit');
 is(pay($popper, 'queue_reject(JOBS)', 0 .. 3), 1, 'a reject of the rest may name the whole batch');
 
+# The finished job is from an earlier pop.
+foreach my $ack ('queue_ack(JOBS)', q{job_ack_batch('any', JOBS)})
+{
+	foreach my $db ($popper, $other)
+	{
+		foreach my $is_late (0, 1)
+		{
+			pop_new(1);
+			pay($db, $ack, 0);
+			my $finished = $ids[0];
+			pop_new(1);
+			push @ids, $finished;
+			expire() if $is_late;
+			is(join('|', pay($db, $ack, 0, 1), pay($db, $ack, 0)), 'QL001|1', "$ack pays no job of another lease twice" . ($is_late ? ', also late' : ''));
+		}
+	}
+}
+
+# A worker passes the ids of both its batches to each ack, or all that it has done so far. It has given job 0 back.
+foreach my $is_late (0, 1)
+{
+	foreach my $named ([ [ 0 .. 3 ], [ 0 .. 3 ] ], [ [1], [ 0 .. 3 ] ], [ [ 0 .. 3 ], [ 2, 3 ] ])
+	{
+		pop_new(2);
+		$popper->value('select ' . call(q{queue_nack(JOBS, '1 h')}, 0));
+		expire() if $is_late;
+		my ($first, @earlier) = ($lease, @ids);
+		pop_new(2);
+		unshift @ids, @earlier;
+		my $second = call('queue_ack(JOBS)', @{ $named->[1] });
+		$lease = $first;
+		is(pay($other, "queue_ack(JOBS) + $second", @{ $named->[0] }), 3, "acks may name the jobs @{$named->[0]} and @{$named->[1]} of two leases" . ($is_late ? ', also late' : ''));
+	}
+}
+
+pop_new(2);
+push @ids, $popper->value('select gen_random_uuid()');
+is($popper->query('begin; savepoint s; select ' . call('queue_ack(JOBS)', 0, 2) . "; rollback to s; insert into paid values ('x'); select " . call('queue_ack(JOBS)', 0) . '; commit')->{error},
+	undef, 'a rollback to a savepoint takes a wrong ack back');
+is($popper->query("begin; set local qlog.require_ack = on; insert into paid values ('x'); savepoint s; select " . call('queue_ack(JOBS)', 0, 2) . '; rollback to s; commit')->{error},
+	'QL003', 'qlog.require_ack refuses the rows that it leaves without an ack');
+
 pop_new(2);
 pay($popper, 'queue_ack(JOBS)', 0);
 $node->restart;
