@@ -84,6 +84,9 @@ CREATE TABLE _qlog_jobs.reports (
     attempt int NOT NULL,
     reported_at timestamptz NOT NULL,
     progress json,
+    lease_id bigint,                        -- This and the next are NULL in a report of 3.0.
+    "position" bigint,
+    look_at timestamptz,                    -- When upkeep looks again whether it still counts.
     PRIMARY KEY (message_id, queue_id, consumer_group));
 
 SELECT pg_extension_config_dump('_qlog_jobs.known_queues', '');

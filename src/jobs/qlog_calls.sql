@@ -9,7 +9,7 @@ FROM pg_extension WHERE extname = 'qlog';
 
 CREATE VIEW _qlog_jobs.messages WITH (security_invoker) AS
     SELECT queue, consumer_group, partition, message_id, place, state, attempt, visible_at,
-        last_error, headers, dedup_id
+        last_error, headers, dedup_id, "position"
     FROM qlog_messages;
 CREATE VIEW _qlog_jobs.leases WITH (security_invoker) AS
     SELECT lease_id, queue, consumer_group, leased_at FROM qlog_leases;

@@ -22,15 +22,27 @@ END $$;
 CREATE TRIGGER check_report BEFORE INSERT ON _qlog_jobs.reports
 FOR EACH ROW EXECUTE FUNCTION _qlog_jobs.check_report();
 
--- A report counts while its job runs the attempt that made it.
-CREATE VIEW @extschema@.job_progress WITH (security_barrier) AS
-    SELECT queue, consumer_group, message_id, attempt, reported_at, progress
+-- A report has the state of its message if it is from the latest attempt, and otherwise NULL. A
+-- release or a redrive lets the number of an attempt come again, so a running job is known by its
+-- lease, and a redriven one by its position.
+CREATE VIEW _qlog_jobs.reports_to_read WITH (security_barrier) AS
+    SELECT queue, consumer_group, message_id, attempt, reported_at, progress, (
+        SELECT m.state FROM _qlog_jobs.messages AS m
+        WHERE m.queue = r.queue AND m.consumer_group = r.consumer_group
+            AND m.message_id = r.message_id AND m.attempt = r.attempt
+            AND CASE WHEN m.state = 'leased' THEN r.lease_id IS NULL OR r.lease_id
+                         = _qlog_jobs.lease_at(m.queue, m.consumer_group, m.partition, m."position")
+                     ELSE m.state IN ('retrying', 'paused', 'dead') AND m."position" = r."position"
+                END
+        LIMIT 1) AS state, queue_id
     FROM (SELECT r.*, (SELECT q.queue FROM _qlog_jobs.queues AS q
                        WHERE q.queue_id = r.queue_id AND q.may_read) AS queue
           FROM _qlog_jobs.reports AS r) AS r
-    WHERE r.attempt = (SELECT max(m.attempt) FROM _qlog_jobs.messages AS m
-                       WHERE m.queue = r.queue AND m.consumer_group = r.consumer_group
-                           AND m.message_id = r.message_id AND m.state = 'leased');
+    WHERE queue IS NOT NULL;
+
+CREATE VIEW @extschema@.job_progress WITH (security_barrier) AS
+    SELECT queue, consumer_group, message_id, attempt, reported_at, progress
+    FROM _qlog_jobs.reports_to_read WHERE state = 'leased';
 COMMENT ON VIEW @extschema@.job_progress IS
 'Shows the last report of each running job that has called job_report in this attempt.';
 
@@ -46,14 +58,16 @@ BEGIN
         RAISE program_limit_exceeded USING MESSAGE = 'the progress ' || fault;
     END IF;
     INSERT INTO reports_to_write
-    SELECT message_id, own_id, consumer_group, attempt, clock_timestamp(), job_report.progress
+    SELECT message_id, own_id, consumer_group, attempt, clock_timestamp(), job_report.progress,
+        coalesce(lease_at(queue, consumer_group, partition, "position"), 0), "position"
     FROM messages
     WHERE queue = job_report.queue AND consumer_group = coalesce(job_report.consumer_group, '')
         AND message_id = job_report.message_id AND state = 'leased'
     LIMIT 1
     ON CONFLICT (message_id, queue_id, consumer_group) DO UPDATE
     SET attempt = excluded.attempt, reported_at = excluded.reported_at,
-        progress = excluded.progress;
+        progress = excluded.progress, lease_id = excluded.lease_id,
+        "position" = excluded."position", look_at = NULL;
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION @extschema@.job_report(text, uuid, json, text) IS
@@ -155,10 +169,11 @@ BEGIN
     IF (outcome.expires_at > clock_timestamp()) IS NOT TRUE THEN
         SELECT f.state, f.attempt, f.error, f.visible_at INTO state, attempt, error, visible_at
         FROM find_jobs(of_queue, queue, group_name, ids) AS f;
-        IF state = 'running' THEN
-            SELECT p.progress INTO progress FROM @extschema@.job_progress AS p
+        IF state IN ('running', 'retrying', 'paused', 'dead') THEN
+            SELECT p.progress INTO progress FROM reports_to_read AS p
             WHERE p.queue = job_status.queue AND p.consumer_group = group_name
                 AND p.message_id = job_status.message_id
+                AND p.state = replace(job_status.state, 'running', 'leased')
             ORDER BY p.reported_at DESC;
         END IF;
         IF state = 'unknown' THEN

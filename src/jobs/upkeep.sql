@@ -334,17 +334,18 @@ BEGIN
     RETURN seen = size;
 END $$;
 
--- Deletes the progress of jobs that are not running any more.
+-- Deletes the reports that are not from the latest attempt of an unfinished job. Those of dead
+-- letters may stay for long, so the time to the next look doubles.
 CREATE FUNCTION _qlog_jobs.expire_reports() RETURNS boolean LANGUAGE plpgsql
-SET enable_seqscan = on                     -- The table is small, and is read whole.
+SET enable_seqscan = on                     -- An index would make each report dearer.
 AS $$
-DECLARE
-    queue_names pg_catalog.text[] := ARRAY(SELECT name_of(queue_id) FROM reports GROUP BY queue_id);
 BEGIN
-    IF queue_names <> '{}' THEN
-        DELETE FROM reports WHERE reported_at < now() - interval '10 s' AND message_id NOT IN (
-            SELECT message_id FROM messages WHERE state = 'leased' AND queue = ANY (queue_names));
-    END IF;
+    UPDATE reports AS r SET look_at = now() + least(now() - reported_at, interval '1 h')
+    WHERE CASE WHEN coalesce(look_at, reported_at + interval '10 s') < now() THEN (
+        SELECT p.state IS NOT NULL FROM reports_to_read AS p
+        WHERE p.message_id = r.message_id AND p.queue_id = r.queue_id
+            AND p.consumer_group = r.consumer_group) END;
+    DELETE FROM reports WHERE coalesce(look_at, reported_at + interval '10 s') < now();
     RETURN false;
 END $$;
 

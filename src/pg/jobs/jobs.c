@@ -25,23 +25,28 @@
 #include "utils/uuid.h"
 
 #include "pg/base/row.h"
+#include "pg/catalog/acl.h"
 #include "pg/catalog/jobs_version.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
 #include "pg/answer/late_answer.h"
 #include "pg/answer/run.h"
+#include "pg/files/sleepers.h"
+#include "pg/group/group.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 #include "pg/shared/upkeep_call.h"
 #include "pg/xact/job.h"
 #include "pg/xact/stage_answer.h"
 
+#include "core/delivery/flight.h"
 #include "core/delivery/lease.h"
 
 PG_FUNCTION_INFO_V1(qlog_jobs_home);
 PG_FUNCTION_INFO_V1(qlog_jobs_id_of);
 PG_FUNCTION_INFO_V1(qlog_jobs_queue);
 PG_FUNCTION_INFO_V1(qlog_jobs_groups);
+PG_FUNCTION_INFO_V1(qlog_jobs_lease_at);
 PG_FUNCTION_INFO_V1(qlog_jobs_hold);
 PG_FUNCTION_INFO_V1(qlog_jobs_use_hold);
 PG_FUNCTION_INFO_V1(qlog_jobs_start_afresh);
@@ -371,6 +376,34 @@ qlog_jobs_use_hold(PG_FUNCTION_ARGS)
 	(void) fcinfo;
 	is_hold_offered = false;
 	PG_RETURN_BOOL(was_offered);
+}
+
+/* _qlog_jobs.lease_at(): the lease of a row of qlog_messages. */
+Datum
+qlog_jobs_lease_at(PG_FUNCTION_ARGS)
+{
+	QlogName	group_name = qlog_group_name(fcinfo, 1);
+	QlogName	key = qlog_partition_name(PG_GETARG_DATUM(2));
+	QlogQueue	queue;
+	const QcGroup *group;
+	const QcPartition *partition;
+	const QcCursor *cursor;
+	const QcFlight *flight;
+	uint64		lease;
+
+	qlog_enter_read();
+	if (!qlog_queue_find_present(qlog_partition_name(PG_GETARG_DATUM(0)), &queue) || !qlog_acl_sees(&queue))
+		PG_RETURN_NULL();
+	qlog_lock_state_shared();
+	partition = qlog_rouse_name(queue.id, key.text, key.len);
+	group = qlog_group_in_state(queue.id, group_name);
+	cursor = group == NULL || partition == NULL ? NULL : qc_cursor_of(qlog_state, partition, group);
+	flight = cursor == NULL ? NULL : qc_cursor_flight(qlog_state, cursor, (uint64) PG_GETARG_INT64(3));
+	lease = flight == NULL || flight->lease == 0 ? 0 : QC_AT(qlog_state, QcLease, flight->lease)->id;
+	qlog_unlock_state();
+	if (lease == 0)
+		PG_RETURN_NULL();
+	PG_RETURN_INT64((int64) lease);
 }
 
 Datum

@@ -127,6 +127,24 @@ const cases = {
     assert.equal((await jobWait(db, 'q', randomUUID())).state, 'unknown');
   },
 
+  async progressOfFailedJobs() {
+    let hasSnoozed = false;
+    async function q({ payload, progress, attempt, message_id: id }) {
+      if (payload === 'snoozes' && !hasSnoozed) {
+        hasSnoozed = true;
+        progress(90);
+        await until(async () => (await jobStatus(admin, 'q', id)).progress === 90);
+        throw new Snooze('1 ms');
+      }
+      if (payload === 'reports') progress(attempt);
+      throw payload === 'snoozes' ? new Reject('no') : new Error('failed');
+    }
+    await db.query("SELECT qlog.queue_set('q', 'retry_limit', '1')");
+    const ids = await pushBatch(db, 'q', ['reports', 'snoozes']);
+    await running({ q }, () => until(async () => (await statuses(ids)).every(({ state }) => state === 'dead')));
+    assert.deepEqual((await statuses(ids)).map(({ progress }) => progress), [2, null]);
+  },
+
   async flow() {
     async function handler(job) {
       if (job.payload === 1) await push(job.db, 'q', 3, { flow: job.flow_id, headers: { a: 1 } });

@@ -110,6 +110,25 @@ class Jobs(unittest.TestCase):
             self.assertIs(qlog.job_wait(db, "q", job, timeout=LONG).result, True)
         self.assertEqual(qlog.job_wait(db, "q", uuid.uuid4()).state, "unknown")
 
+    def test_progress_of_failed_jobs(self):
+        snoozed = set()
+
+        def handle(job):
+            if job.payload == "snoozes" and job.message_id not in snoozed:
+                snoozed.add(job.message_id)
+                job.progress(90)
+                until(lambda: qlog.job_status(db, "q", job.message_id).progress == 90)
+                raise qlog.Snooze("1 ms")
+            if job.payload == "reports":
+                job.progress(job.attempt)
+            raise qlog.Reject("no") if job.payload == "snoozes" else ValueError
+
+        db.execute("""SELECT qlog.queue_set('q', 'retry_limit', '1')""")
+        jobs = [qlog.push(db, "q", each) for each in ("reports", "snoozes")]
+        with running({"q": handle}):
+            until(lambda: all(qlog.job_status(db, "q", job).state == "dead" for job in jobs))
+        self.assertEqual([qlog.job_status(db, "q", job).progress for job in jobs], [2, None])
+
     def test_flow_with_asyncio(self):
         async def member(job):
             if job.payload == 1:

@@ -75,8 +75,10 @@ class Call {
   #lostFor;
   /** When its time limit began, by the clock of time limits, plus earlier waits for connections. */
   #limitFrom = 0;
-  /** @type {Map<string, string | null> | undefined} The unsent progress, by message id. */
+  /** @type {Map<string, string | null> | undefined} The newest progress, by message id. */
   #progress;
+  /** @type {Set<string> | undefined} The ids of the messages whose progress is not sent yet. */
+  #unsent;
   /** @type {JobPool | undefined} */
   #db;
   /** @type {AbortController | undefined} */
@@ -214,13 +216,34 @@ class Call {
   noteProgress(id, value) {
     this.#progress ??= new Map();
     this.#progress.set(id, encode('the progress', value));
+    (this.#unsent ??= new Set()).add(id);
   }
 
-  /** Returns the progress that is still worth sending, and forgets it. */
+  /** Returns the new progress that is still worth sending, and counts it as sent. */
   takeProgress() {
-    const unsent = this.isActive && this.#progress ? [...this.#progress] : [];
-    this.#progress = undefined;
-    return unsent.map(([id, progress]) => ({ queue: this.lane.lease.policy.name, id, progress }));
+    const ids = this.isActive && this.#unsent ? [...this.#unsent] : [];
+    this.#unsent = undefined;
+    return ids.map((id) => this.#reportOf(id, this.#progress?.get(id)));
+  }
+
+  /**
+   * Returns the reports with which a failed call leaves its jobs.
+   * @param {boolean} counts Otherwise the next attempt has the same number, and must find none.
+   */
+  lastProgress(counts) {
+    if (!this.#progress || this.cancelledFor) return [];
+    this.#unsent = undefined;
+    return [...this.#progress].map(([id, progress]) =>
+      this.#reportOf(id, counts ? progress : null),
+    );
+  }
+
+  /**
+   * @param {string} id
+   * @param {string | null | undefined} progress
+   */
+  #reportOf(id, progress) {
+    return { queue: this.lane.lease.policy.name, id, progress };
   }
 
   /**

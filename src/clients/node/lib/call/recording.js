@@ -112,7 +112,23 @@ class Recorder {
     if (reports.length === 0) return;
     if (!this.#isInstalled) await this.#searchExtension();
     if (!this.#isInstalled) throw new Error(JOBS_MISSING);
-    await this.#statements.query(REPORT, [JSON.stringify(reports), this.#services.settings.group]);
+    await this.#send(reports);
+  }
+
+  /**
+   * Sends the last progress of a failed call, while its jobs still run. It never fails.
+   * @param {ReturnType<Call['lastProgress']>} reports
+   */
+  async reportLast(reports) {
+    if (!this.#isInstalled) return;
+    await this.#send(reports).catch((error) => {
+      if (!this.#statements.givenUp) this.#services.log('could not report progress:', error);
+    });
+  }
+
+  /** @param {object[]} reports */
+  #send(reports) {
+    return this.#statements.query(REPORT, [JSON.stringify(reports), this.#services.settings.group]);
   }
 
   /** The server does the upkeep itself, unless it has no process for that, or fails at it. */

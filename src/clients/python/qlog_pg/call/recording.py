@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import threading
+from collections.abc import Mapping
 from typing import Callable
 from uuid import UUID
 
@@ -13,6 +14,7 @@ from ..db.extension import JOBS_MISSING
 from ..db.own_statements import OwnStatements, find_jobs
 from ..db.servers import ServerFeatures
 from ..db.sql_text import GUARD_OFF, literal
+from ..rules.answers import ACK, PendingAnswer
 from ..rules.errors import Reject, blame_extension, brief_reason
 from ..rules.lease import ATTEMPT, ID, PARTITION, Outcome
 from ..rules.settings import Handler
@@ -95,6 +97,10 @@ class Recorder:
 
         # The newest progress that is not sent yet, by queue and message id.
         self._unsent_progress: dict[tuple[str, str], str] = {}
+        self._progress_lock = threading.Lock()  # for a moment, as Lease.progress is created
+
+        # It is held while reports are sent, so that none overtakes the last one of its job.
+        self._sending_lock = threading.Lock()
 
         # The upkeep is the procedure job_upkeep(), which pushes the follow-ups of finished flows.
         self._upkeep_lock = threading.Lock()
@@ -129,6 +135,40 @@ class Recorder:
         text = encode("the progress", progress)
         if call.phase is Phase.HANDLING and not call.is_cancelled:
             self._unsent_progress[call.lease.queue, message_id] = text
+            with self._progress_lock:
+                if call.lease.progress is None:
+                    call.lease.progress = {}
+                call.lease.progress[message_id] = text
+
+    # For the thread that answers
+
+    def report_last(self, answers: list[PendingAnswer], statements: OwnStatements) -> None:
+        """Send the last progress of the jobs that are about to be given back or rejected.
+
+        If the attempt does not count, the next one has the same number, and must find none.
+        """
+        reports: dict[tuple[str, str], str | None] = {}
+        for pending in answers:
+            lease = pending.lease
+            if lease.progress is None or pending.answer is ACK or lease.is_lost:
+                continue
+            counts = pending.answer.kind in ("nack", "reject")
+            for message_id in pending.ids:
+                if (progress := lease.progress.pop(message_id, None)) is not None:
+                    reports[lease.queue, message_id] = progress if counts else None
+                    self._unsent_progress.pop((lease.queue, message_id), None)
+        if not reports:
+            return
+
+        # Other answers wait meanwhile, so a connection that hangs must not hold them up for long.
+        is_locked = self._sending_lock.acquire(timeout=1)
+        try:
+            self._store(reports, statements)
+        except psycopg.Error as error:
+            self._warn_once(f"could not report progress: {brief_reason(error)}")
+        finally:
+            if is_locked:
+                self._sending_lock.release()
 
     # The thread
 
@@ -199,10 +239,20 @@ class Recorder:
                 find_jobs(self._servers)
 
     def _send_reports(self, statements: OwnStatements) -> None:
-        """Store the progress that handlers have reported, in one statement."""
-        # Handlers add progress meanwhile. A copy followed by clear() could lose some, so each entry
-        # is removed on its own.
-        reports = {key: self._unsent_progress.pop(key) for key in list(self._unsent_progress)}
+        """Store the progress that handlers have reported."""
+        # Other threads add and take progress meanwhile. A copy followed by clear() could lose some,
+        # so each entry is removed on its own.
+        with self._sending_lock:
+            taken = {
+                key: self._unsent_progress.pop(key, None) for key in list(self._unsent_progress)
+            }
+            if reports := {key: text for key, text in taken.items() if text is not None}:
+                self._store(reports, statements)
+
+    def _store(
+        self, reports: Mapping[tuple[str, str], str | None], statements: OwnStatements
+    ) -> None:
+        """Send reports in one statement. None takes the progress of a job back."""
         prefix = self._servers.features.jobs_prefix
         if prefix is None:
             return self._warn_once(f"could not report progress: {JOBS_MISSING}")

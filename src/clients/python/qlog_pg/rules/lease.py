@@ -95,6 +95,9 @@ class Lease:
     All times are those of the runner's monotonic clock.
     """
 
+    # The newest progress of each job that has reported some, by message id.
+    progress: dict[str, str] | None = None
+
     def __init__(
         self,
         lease_id: int,
