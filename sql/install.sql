@@ -21,7 +21,7 @@ SELECT p.oid::regprocedure AS offends
 FROM pg_proc p JOIN pg_depend d ON d.classid = 'pg_proc'::regclass AND d.objid = p.oid AND d.deptype = 'e'
   AND d.refobjid = (SELECT oid FROM pg_extension WHERE extname = 'qlog')
   AND obj_description(p.oid, 'pg_proc') !~ '^(I/O|Overload:|This longer form)' AND p.proname !~ '^qlog_(schedule_shows|schedule_hold|tick_state|tick_was_missed)$'
-  AND NOT (p.proname IN ('qlog_queues', 'qlog_stat_consumer_groups') AND p.pronargs > 0)
+  AND NOT (p.proname IN ('qlog_queues', 'qlog_stat_consumer_groups', 'qlog_stat_runnable') AND p.pronargs > 0)
 WHERE p.prosecdef OR p.proisstrict OR p.prolang <> (SELECT oid FROM pg_language WHERE lanname = 'c')
    OR (p.proname NOT IN ('qlog_version', 'has_queue_privilege') AND (p.provolatile <> 'v' OR p.proparallel <> 'u'));
 

@@ -12,6 +12,7 @@ DECLARE
     other regprocedure;
 BEGIN
     FOREACH added IN ARRAY ARRAY[
+        'qlog_stat_runnable(text, text)',
         'queue_seek(text, text, boolean, bigint, timestamptz, boolean, text)']
     LOOP
         names := pg_catalog.array_append(names, pg_catalog.split_part(added, '(', 1));
@@ -47,6 +48,16 @@ END $$;
 ---- A worker can see how many leases of a job have expired in a row
 
 ALTER FOREIGN TABLE qlog_messages ADD COLUMN expired_leases int;
+
+
+---- An autoscaler can see how many jobs could run now
+
+CREATE FUNCTION qlog_stat_runnable(queue text, consumer_group text) RETURNS bigint
+AS 'MODULE_PATHNAME', 'qlog_stat_runnable' LANGUAGE C STABLE STRICT PARALLEL UNSAFE;
+COMMENT ON FUNCTION qlog_stat_runnable(text, text) IS 'Rows of the view qlog_stat_consumer_groups.';
+GRANT EXECUTE ON FUNCTION qlog_stat_runnable(text, text) TO PUBLIC;
+CREATE OR REPLACE VIEW qlog_stat_consumer_groups AS
+SELECT g.*, (qlog_stat_consumer_groups(g.queue, g.consumer_group)).*, qlog_stat_runnable(g.queue, g.consumer_group) AS runnable FROM qlog_stat_consumer_groups() AS g;
 
 
 ---- A purge takes what was there at its call, and a seek back removes no job without force

@@ -879,8 +879,12 @@ CREATE FUNCTION qlog_stat_consumer_groups(queue text, consumer_group text, OUT g
 AS 'MODULE_PATHNAME', 'qlog_settings_of_group' LANGUAGE C STABLE STRICT PARALLEL UNSAFE;
 COMMENT ON FUNCTION qlog_stat_consumer_groups(text, text) IS 'Rows of the view qlog_stat_consumer_groups.';
 GRANT EXECUTE ON FUNCTION qlog_stat_consumer_groups(text, text) TO PUBLIC;
+CREATE FUNCTION qlog_stat_runnable(queue text, consumer_group text) RETURNS bigint
+AS 'MODULE_PATHNAME', 'qlog_stat_runnable' LANGUAGE C STABLE STRICT PARALLEL UNSAFE;
+COMMENT ON FUNCTION qlog_stat_runnable(text, text) IS 'Rows of the view qlog_stat_consumer_groups.';
+GRANT EXECUTE ON FUNCTION qlog_stat_runnable(text, text) TO PUBLIC;
 CREATE VIEW qlog_stat_consumer_groups AS
-SELECT g.*, (qlog_stat_consumer_groups(g.queue, g.consumer_group)).* FROM qlog_stat_consumer_groups() AS g;
+SELECT g.*, (qlog_stat_consumer_groups(g.queue, g.consumer_group)).*, qlog_stat_runnable(g.queue, g.consumer_group) AS runnable FROM qlog_stat_consumer_groups() AS g;
 COMMENT ON VIEW qlog_stat_consumer_groups IS
 'Shows how many messages each consumer group has left, and its counters since it was
   created.

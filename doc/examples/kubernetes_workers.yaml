@@ -26,8 +26,8 @@ spec:
             initialDelaySeconds: 30
             failureThreshold: 30  # allows five minutes of computing
 ---
-# The query estimates how many jobs of the queue "mail" could run now. Set targetQueryValue to a worker's concurrency.
-# Until a worker pops, the estimate also includes expired jobs, and all jobs of an ordered partition.
+# The query counts the jobs of the queue "mail" that run or could run now. Set targetQueryValue to a worker's concurrency.
+# Short jobs that use up a rate limit leave it at 0 for most of the time, so give such a queue minReplicaCount: 1.
 #
 # SCALER_URL must connect to the primary, as a member of pg_monitor. Otherwise the query returns a wrong number, without an error.
 # Scaling down to zero is safe for delayed messages, retries, sleeping jobs and the server's schedules.
@@ -46,9 +46,5 @@ spec:
         connectionFromEnv: SCALER_URL
         targetQueryValue: "10"
         query: |
-          SELECT coalesce(sum(least(
-              greatest(leased + least(ready, nullif(effective_options->>'rate_limit', '0')::int),
-                       CASE WHEN group_paused OR paused IN ('pop', 'both') THEN 0 ELSE least(blocked, 1) END),
-              nullif(effective_options->>'concurrency_limit', '0')::int)), 0)
-          FROM qlog.qlog_stat_consumer_groups JOIN qlog.qlog_queues USING (queue)
+          SELECT coalesce(sum(runnable), 0) FROM qlog.qlog_stat_consumer_groups
           WHERE queue = 'mail' AND consumer_group = ''

@@ -70,6 +70,7 @@ our %UNCHECKED_COLUMNS = (
 		(map { $_ => 'The test finds the files by it.' } qw(log_id directory)),
 		damage => 'It needs a damaged file, as in the tests of t/damage.'
 	},
+	qlog_stat_consumer_groups => { runnable => 'The test runnable compares it with what pops get.' },
 	qlog_stat_partitions =>
 	  { map { $_ => 'It needs a commit that does not end, as in the tests of prepared transactions.' } qw(blocked_by_pid blocked_since) },
 	qlog_leases => { holder_addr => 'It needs a connection over TCP, as in t/monitoring/401_holders.pl.' },

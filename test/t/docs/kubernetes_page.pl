@@ -60,18 +60,19 @@ my @states = (
 	[ 'a pause', 0, '{}', pushes(100), q{select queue_pause('mail', 'both')} ],
 	[ 'a paused group', 0, '{}', pushes(100), q{select queue_pause('mail', 'pop', consumer_group => '')} ],
 	[ 'an open rate limit', 1, '{"rate_limit": 1}', pushes(100) ],
-	[ 'a used rate limit', 1, '{"rate_limit": 2, "rate_period": "1 day"}', pushes(100), $finish ],
+	[ 'a used rate limit', 0, '{"rate_limit": 2, "rate_period": "1 day"}', pushes(100), $finish ],
 	[ 'long jobs behind a rate limit', 6, '{}', pushes(100), pops(5), q{select queue_set('mail', 'rate_limit', '1')} ],
 	[ 'an open concurrency limit', 3, '{"concurrency_limit": 3}', pushes(100), pops(2) ],
 	[ 'a full concurrency limit', 3, '{"concurrency_limit": 3}', pushes(100), pops(3) ],
 	[ 'a busy key', 1, '{}', pushes(100, "partition => 'k'"), pops(1) ],
 	[ 'a missing queue', 0, '{}', q{select queue_drop('mail')} ],
+	[ 'two idle keys', 2, '{}', $two_keys ],
+	[ 'two keys after their pops', 2, '{}', $two_keys, pops(1), pops(1) ],
+	[ 'two keys with three places each', 6, '{"partition_concurrency": 3}', $two_keys ],
 
-	# The manifest says that these count too much until a worker pops.
+	# The reference says that these count until a worker pops.
 	[ 'expired jobs', 100, '{}', @expired ],
-	[ 'expired jobs after a pop', 0, '{}', @expired, pops(1) ],
-	[ 'two idle keys', 100, '{}', $two_keys ],
-	[ 'two keys after their pops', 2, '{}', $two_keys, pops(1), pops(1) ]);
+	[ 'expired jobs after a pop', 0, '{}', @expired, pops(1) ]);
 
 foreach my $state (@states)
 {
