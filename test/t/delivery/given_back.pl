@@ -187,7 +187,7 @@ foreach my $delay ('0', '1100 ms')
 	my $clock = $other->value("select lease_id from queue_pop('$queue', 1, 'search', lease => '1200 ms')");
 	$node->poll_sql("select count(*) = 0 from qlog_leases where lease_id = $clock");
 	is(popped(), '0|0', "a renewed lease keeps withholding a message with the delay $delay");
-	is($worker->value("select queue_ack($lease)") . ($worker->value('commit') // '') . '|' . popped(), '1|1|1', 'and its worker commits');
+	is($worker->value("select queue_ack($lease)") . ($worker->value('commit') // '') . '|' . popped(q{, wait => '5 s'}), '1|1|1', 'and its worker commits');
 }
 
 # The COMMIT has checked its watches, and then waits for a lock on another message of its lease.
