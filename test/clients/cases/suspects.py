@@ -94,7 +94,7 @@ class Suspects(Case):
         self.check_suspect_stays_a_retry("ann")
 
     def test_numbered_suspect_stays_a_retry(self):
-        self.check_suspect_stays_a_retry("", numbered=True)
+        self.check_suspect_stays_a_retry("", numbered=True, retry_limit=12)
 
     def test_numbered_job_waits_for_its_retry(self):
         self.new_queue(numbered=True)

@@ -294,10 +294,10 @@ class Outages(flavors.Threads, RunnerTest):
         for _ in range(2):
             sql("SELECT qlog.queue_nack(min(lease_id)) FROM qlog.queue_pop(%s, 2)", self.queue)
         relay.drops = b"lease expired"
-        leased = []
-        handlers = {self.queue: lambda job: leased.append(self.stat("leased")[0])}
+        handlers = {self.queue: lambda job: None}
         self.work_off(Runner(f"host=127.0.0.1 port={relay.port}", handlers))
-        self.assertEqual((relay.drops, leased), (None, [1, 1]))
+        self.assertEqual((relay.drops, self.stat("acked")), (None, (2,)))
+        self.assertEqual(self.logged().count("is a suspect"), 1)
 
     def test_signal_that_reaches_another_thread(self):
         for run in (
