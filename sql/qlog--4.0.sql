@@ -960,6 +960,42 @@ A role sees the waits of the queues on which it has a privilege, and pg_monitor 
   rows.';
 GRANT SELECT ON qlog_stat_latency TO PUBLIC;
 
+CREATE FUNCTION queue_history(queue text DEFAULT NULL, message_id uuid DEFAULT NULL, dedup_id text DEFAULT NULL, partition text DEFAULT NULL,
+                              since timestamptz DEFAULT NULL, until timestamptz DEFAULT NULL, outcomes text[] DEFAULT NULL,
+                              batch int DEFAULT NULL,
+                              OUT queue text, OUT message_id uuid, OUT partition text, OUT consumer_group text, OUT attempt int,
+                              OUT pushed_at timestamptz, OUT popped_at timestamptz, OUT ended_at timestamptz, OUT worker text,
+                              OUT role regrole, OUT outcome text, OUT detail text, OUT erased boolean) RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'queue_history' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
+COMMENT ON FUNCTION queue_history(text, uuid, text, text, timestamptz, timestamptz, text[], int) IS
+'Tells how each attempt of a job ended and how the job did, oldest event first.
+A NULL filter matches everything.
+Errors: 42704, 42501 (none of pop, manage and pg_monitor, or a dedup id without pop),
+  22023 (bad outcomes, batch or dedup id), 22004, 42602, 42622.';
+
+CREATE FUNCTION queue_history_totals(queue text DEFAULT NULL, since timestamptz DEFAULT NULL, until timestamptz DEFAULT NULL,
+                                     step interval DEFAULT NULL,
+                                     OUT queue text, OUT consumer_group text, OUT since timestamptz, OUT until timestamptz,
+                                     OUT acked bigint, OUT failed bigint, OUT conflict bigint, OUT unavailable bigint, OUT postponed bigint,
+                                     OUT rolled_back bigint, OUT lease_expired bigint, OUT dead bigint, OUT redriven bigint,
+                                     OUT expired bigint, OUT deleted bigint, OUT replaced bigint, OUT note bigint,
+                                     OUT held_p50 interval, OUT held_p95 interval, OUT complete boolean) RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'queue_history_totals' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
+COMMENT ON FUNCTION queue_history_totals(text, timestamptz, timestamptz, interval) IS
+'Counts the outcomes in each queue and consumer group, in a period of whole hours or in
+  each step of it.
+Errors: 42704, 42501 (none of pop, manage and pg_monitor), 22023 (bad step), 42602,
+  42622.';
+
+CREATE FUNCTION queue_history_gaps(queue text DEFAULT NULL, since timestamptz DEFAULT NULL, until timestamptz DEFAULT NULL,
+                                   OUT queue text, OUT since timestamptz, OUT until timestamptz, OUT cause text,
+                                   OUT consumer_group text, OUT messages bigint) RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'queue_history_gaps' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10;
+COMMENT ON FUNCTION queue_history_gaps(text, timestamptz, timestamptz) IS
+'Lists the periods in which the history may lack events, and the removals of jobs that
+  left no rows.
+Errors: 42704, 42501 (none of pop, manage and pg_monitor), 42602, 42622.';
+
 CREATE FUNCTION queue_traces(queue text DEFAULT NULL, message_id uuid DEFAULT NULL, trace_id text DEFAULT NULL,
                              since timestamptz DEFAULT NULL, until timestamptz DEFAULT NULL, batch int DEFAULT 1000,
                              OUT at timestamptz, OUT queue text, OUT message_id uuid, OUT event text, OUT consumer_group text,
@@ -977,10 +1013,10 @@ Errors: 42704, 42501 (none of pop, manage and pg_monitor), 22023 (bad trace_id o
 CREATE FUNCTION queue_trace(queue text, message_id uuid, note text) RETURNS boolean
 AS 'MODULE_PATHNAME', 'queue_trace' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_trace(text, uuid, text) IS
-'Adds a note to the trace of a message at once, even if the transaction rolls back.
-Returns false, and does nothing, if trace_every does not select this id or the queue is
-  not committed yet.
-Errors: 42704, 42501 (no privilege pop), 22004, 25006.';
+'Adds a note to the history of a message at once, even if the transaction rolls back.
+Returns false, and does nothing, if the message has neither a history nor a trace, or if
+  the queue is not committed yet.
+Errors: 42704, 42501 (no privilege pop), 22004, 25006, XX001.';
 
 
 ---- Monitoring: the whole server
@@ -1062,8 +1098,8 @@ REVOKE ALL ON FUNCTION qlog_stat_traces() FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION qlog_stat_traces() TO pg_monitor;
 CREATE VIEW qlog_stat_traces AS SELECT * FROM qlog_stat_traces();
 COMMENT ON VIEW qlog_stat_traces IS
-'Shows how many trace events were recorded and lost since the server started, and the
-  bytes that they take.
+'Shows how many events the history and the traces have recorded and lost since the server
+  started, and the bytes that they take.
 Only members of pg_monitor may read it.';
 GRANT SELECT ON qlog_stat_traces TO pg_monitor;
 
@@ -2013,6 +2049,18 @@ BEGIN ATOMIC
 END;
 COMMENT ON FUNCTION queue_export(qlog_queue, qlog_key, text, boolean) IS
 'Overload: converts its arguments and calls queue_export, which needs the privilege EXECUTE too.';
+
+CREATE FUNCTION queue_history(queue_name qlog_queue, message_id qlog_key DEFAULT NULL::uuid, dedup_id qlog_key DEFAULT NULL::text,
+                              partition qlog_key DEFAULT NULL::text, since timestamptz DEFAULT NULL, until timestamptz DEFAULT NULL,
+                              outcomes text[] DEFAULT NULL, batch bigint DEFAULT NULL)
+RETURNS TABLE (queue text, message_id uuid, partition text, consumer_group text, attempt int, pushed_at timestamptz, popped_at timestamptz,
+               ended_at timestamptz, worker text, role regrole, outcome text, detail text, erased boolean) ROWS 100
+BEGIN ATOMIC
+    SELECT * FROM queue_history(queue => queue_name::text, message_id => message_id::text::uuid, dedup_id => dedup_id::text,
+                                partition => partition::text, since => since, until => until, outcomes => outcomes, batch => batch::int);
+END;
+COMMENT ON FUNCTION queue_history(qlog_queue, qlog_key, qlog_key, qlog_key, timestamptz, timestamptz, text[], bigint) IS
+'Overload: converts its arguments and calls queue_history, which needs the privilege EXECUTE too.';
 
 CREATE FUNCTION queue_traces(queue_name qlog_queue, message_id qlog_key DEFAULT NULL::uuid, trace_id text DEFAULT NULL,
                              since timestamptz DEFAULT NULL, until timestamptz DEFAULT NULL, batch bigint DEFAULT 1000)

@@ -11,16 +11,16 @@ BEGIN
 	END LOOP;
 END $$;
 
--- Without the option nothing is recorded.
+-- Without the two options nothing is recorded.
 SELECT events FROM qlog_stat_traces \gset
-SELECT queue_create('traced', '{"retry_limit": 2}');
+SELECT queue_create('traced', '{"retry_limit": 2, "history": false}');
 CALL retry_at_once('traced');
 SELECT queue_trace('traced', queue_push('traced', '0'), 'unheard');
 SELECT queue_ack(lease_id) FROM queue_pop('traced');
 SELECT events - :events AS events FROM qlog_stat_traces;
 
 -- A hard life.
-SELECT queue_set('traced', 'trace_every', '1');
+SELECT queue_set('traced', 'trace_every', '1'), queue_set('traced', 'history', 'on');
 SELECT queue_push('traced', '1', 'p', 'once', '{"traceparent": "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"}') AS id \gset
 SELECT queue_push('traced', '1', 'p', 'once') = :'id' AS duplicate;
 SET application_name = 'worker';
@@ -77,7 +77,7 @@ SELECT count(*) FROM queue_pop('traced');
 SELECT story(:'a'), story(:'b');
 
 -- A sampled message has its whole trace, and the others cost no event. The bounds are eight standard deviations wide.
-SELECT queue_create('sampled', '{"trace_every": 10}');
+SELECT queue_create('sampled', '{"trace_every": 10, "history": false}');
 SELECT events FROM qlog_stat_traces \gset
 SELECT count(queue_push('sampled', '1')) FROM generate_series(1, 1000);
 SELECT sum(queue_ack(lease_id)) FROM generate_series(1, 1000) AS i, queue_pop('sampled', i / i);

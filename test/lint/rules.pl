@@ -226,7 +226,7 @@ sub chains_to
 	my $allocation = qr/\b(?:(?:re)?palloc\w*|pn?strdup|psprintf|MemoryContext(?:Alloc|Strdup)\w*|hash_create|lappend\w*|\w+StringInfo\w*)\(/;
 	my $catalog = qr/\b(?:StartTransactionCommand|\w*SysCache\w*|table_open|systable_\w+|SPI_\w+|superuser\w*|GetUserNameFromId|get_\w+_(?:name|oid))\(/;
 	my @ends = (qw(xact_commit xact_abort events_on_subxact events_without_queues qlog_files_catch_up qlog_backup_follow),
-		qw(capture_on_commit qlog_trace_before_event verify_progress_at_xact_end));
+		qw(qlog_capture_before_event verify_progress_at_xact_end));
 	my @setting_hooks = functions_with(qr/\bGUC_check_err/);
 
 	# At COMMIT the plan has its credit, so qlog_append skips qlog_append_begin.

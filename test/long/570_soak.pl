@@ -43,7 +43,7 @@ my $primary = QlogNode->started('primary', init => { allows_streaming => 1 }, co
 	'checkpoint_timeout = 30s', 'min_wal_size = 32MB', 'max_wal_size = 64MB',
 	map { "qlog.$_" } 'segment_size = 1MB', 'preallocate = 256kB', 'seal_age = 3s', 'index_memory = 256kB', 'dedup_memory = 1MB',
 	'checkpoint_timeout = 500ms', 'snapshot_interval = 3s', 'retention_naptime = 1s', 'reclaim_naptime = 1s', 'sweep_naptime = 2s',
-	'scrub_interval = 5s', 'history_interval = 1s', 'trace_retention = 5s', 'max_handler_workers = 6' ]);
+	'scrub_interval = 5s', 'history_interval = 1s', 'history_retention = 5s', 'max_handler_workers = 6' ]);
 $primary->sql(slurp_file("$inputs/test/clients/soak/load.sql"));
 $primary->sql('call add_sleepers()');
 $primary->sql('call set_handlers()');

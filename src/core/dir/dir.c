@@ -248,7 +248,7 @@ qc_dir_adopt(const QcIo *io, uint64_t new_node, QcIdentity *identity, QcError *e
 typedef struct DirContents
 {
 	bool		site;			/* input: store* is in a site, and is checked there */
-	bool		follows;		/* input: the stash does not count */
+	bool		follows;		/* input: what redo writes does not count */
 	bool		identity;
 	bool		identity_tmp;
 	bool		other;			/* anything that is not the server's lock */
@@ -268,7 +268,7 @@ dir_classify_name(void *context, const char *name, bool is_directory)
 		found->identity_tmp = true;
 	else if (found->site && strncmp(name, "store", 5) == 0 && (name[5] == '\0' || name[5] == '.'))
 		return true;
-	else if (strcmp(name, "LOCK") != 0 && !(found->follows && strcmp(name, "replication") == 0))
+	else if (strcmp(name, "LOCK") != 0 && !(found->follows && (strcmp(name, "replication") == 0 || strcmp(name, "past") == 0)))
 		found->other = true;
 	return true;
 }
@@ -377,7 +377,7 @@ dir_undo_creation(const QcIo *io, QcLayout layout, QcError *err)
 static QcStatus
 dir_make_subdirectories(const QcIo *io, QcError *err)
 {
-	static const char *const names[] = {"qlog", "store", "traces", "replication", "snapshots"};
+	static const char *const names[] = {"qlog", "store", "replication", "snapshots"};
 
 	for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
 	{

@@ -9,7 +9,7 @@
 #include "pg/base/settings.h"
 #include "pg/group/failure.h"
 #include "pg/shared/shmem.h"
-#include "pg/trace/capture.h"
+#include "pg/capture/flights.h"
 
 #include "core/format/record.h"
 #include "core/state/claim.h"
@@ -56,7 +56,9 @@ qlog_letters_begin(QlogLetters *letters, const QcQueue *queue, const QcGroup *gr
 	memcpy(letters->name, qc_name_at(qlog_state, queue->name), queue->name_len);
 	letters->level = level >= 0 ? (int) level : qlog_compression_level;
 	letters->keep = queue->options.value[QC_OPT_DEAD_LETTERS] != 0;
-	letters->trace_every = (uint32) queue->options.value[QC_OPT_TRACE_EVERY];
+	letters->recording = qlog_recording_in_state(queue);
+	letters->group_len = group->name_len;
+	memcpy(letters->group_name, qc_name_at(qlog_state, group->name), group->name_len);
 	letters->side = group->dead_partition;
 	letters->reason = (QcStr) {NULL, 0};
 	letters->n = 0;
@@ -260,22 +262,32 @@ qlog_letters_ops(QlogLetters *letters, QcOp *ops, QcError *err)
 	return QC_OK;
 }
 
+/* A message that could not be read has no id, and gets no row. */
 void
-qlog_letters_trace(const QlogLetters *letters, const QcOp *ops)
+qlog_letters_capture(const QlogLetters *letters, const QcOp *ops)
 {
-	for (uint32 i = 0; letters->trace_every != 0 && letters->keep && i < letters->n; i++)
+	QlogEvent	event = {.kind = QC_PAST_DEAD, .queue = letters->recording, .group = qlog_event_str(letters->group_name, letters->group_len)};
+
+	for (uint32 i = 0; i < letters->n; i++)
 	{
 		const QlogExhausted *exhausted = &letters->exhausted[i];
-		QcTraceEvent event = {.kind = QC_TRACE_DEAD, .queue = letters->queue, .attempt = exhausted->loc.attempt,
-			.partition = exhausted->loc.partition, .position = exhausted->loc.position};
+		const QlogLocation *loc = &exhausted->loc;
+		QcStr		partition = qlog_event_str(exhausted->partition, exhausted->partition_len);
 		QcMessage	message;
 		QcReader	r;
 
-		event.partition_name = (QcStr) {(const uint8 *) exhausted->partition, exhausted->partition_len};
-		event.detail = qlog_dead_reason(exhausted->cause);
+		event.cause = exhausted->cause;
+		if (event.cause == QC_DEAD_UNREADABLE || !qlog_capture_begin(&event))
+			continue;
 		qc_reader_init(&r, ops[i].frames, ops[i].frames_len);
-		if (qc_frame_get(&r, &message, NULL) == QC_OK && !qc_trace_id_empty(message.id, QC_ID_SIZE) &&
-			qlog_trace_samples(letters->trace_every, message.id))
-			qlog_trace_message(event, &message);
+		if (letters->keep && qc_frame_get(&r, &message, NULL) == QC_OK)
+		{
+			QlogLeasedId dead = qlog_leased_id(loc->partition, loc->position, &message);
+
+			qlog_capture_leased(&dead, partition, loc->attempt);
+		}
+		else
+			qlog_capture_place(loc->partition, partition, loc->position, loc->attempt);
 	}
+	qlog_capture_publish();
 }

@@ -13,6 +13,7 @@
 #ifndef QLOG_ANSWER_DEAD_LETTER_H
 #define QLOG_ANSWER_DEAD_LETTER_H
 
+#include "pg/capture/capture.h"
 #include "pg/read/fetch.h"
 
 #include "core/commit/plan.h"
@@ -40,7 +41,9 @@ typedef struct QlogLetters
 	char		name[QLOG_NAME_MAX];
 	int			level;			/* zstd */
 	bool		keep;			/* option dead_letters; otherwise they are dropped */
-	uint32		trace_every;	/* the queue's option */
+	QlogRecording recording;
+	uint16		group_len;
+	char		group_name[QLOG_NAME_MAX];
 	uint64		side;			/* 0 = the group has none yet */
 	QcStr		reason;			/* the consumer's reason; bytes is NULL without one */
 	uint32		n;
@@ -71,8 +74,8 @@ extern bool qlog_letters_still_due(const QlogLetters *letters);
  */
 extern QcStatus qlog_letters_ops(QlogLetters *letters, QcOp *ops, QcError *err);
 
-/* Trace the letters after these operations have been logged. No lock may be held. */
-extern void qlog_letters_trace(const QlogLetters *letters, const QcOp *ops);
+/* Record the deaths after these operations have been logged. No lock may be held. */
+extern void qlog_letters_capture(const QlogLetters *letters, const QcOp *ops);
 
 /*
  * Turn a message into its dead letter: drop its time to live, and add its origin and the reason. A reason without bytes

@@ -11,7 +11,7 @@
 #ifndef QLOG_ANSWER_EXCUSED_H
 #define QLOG_ANSWER_EXCUSED_H
 
-#include "pg/answer/shared_ids.h"
+#include "pg/shared/shared_ids.h"
 
 extern Size qlog_excused_size(void);
 extern void qlog_excused_init(void *block, bool fresh);

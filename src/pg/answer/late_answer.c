@@ -300,6 +300,7 @@ late_deliver(Late *late, QcSmallPlan *small, const QcDeliverItem *items, uint32 
 	qlog_append_sequence(&small->plan);
 	heir = qc_lease_by_id(qlog_state, late->heir);
 	heir->pid = (uint32) MyProcPid;
+	heir->is_heir = 1;
 	heir->has_members = 1;		/* no pop reads its messages */
 	heir->consumer = qlog_consumer_number(small->plan.created_at);
 	qlog_xact_leases_add(late->heir, heir->nflights - late->ninherited);

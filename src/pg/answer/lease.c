@@ -10,16 +10,17 @@
 #include "utils/memutils.h"
 #include "utils/uuid.h"
 
+#include "pg/answer/lease_capture.h"
 #include "pg/base/omitted.h"
 #include "pg/base/sqlstates.h"
 #include "pg/base/stop.h"
+#include "pg/capture/flights.h"
 #include "pg/catalog/acl.h"
 #include "pg/catalog/lookup.h"
 #include "pg/log/carry.h"
 #include "pg/answer/members.h"
 #include "pg/shared/prefault.h"
 #include "pg/shared/shmem.h"
-#include "pg/trace/capture.h"
 #include "pg/xact/claims.h"
 #include "pg/xact/job.h"
 #include "pg/xact/stage_answer.h"
@@ -171,7 +172,7 @@ lease_copy_named(Copy *copy, const QcLease *found)
 }
 
 /*
- * Copy the facts of a lease of this database, with the queue's name going into `name`. A few
+ * Copy the facts of a lease of this database, with its names going into `name`. A few
  * messages are copied in the same hold. The caller holds the state lock exclusively.
  */
 static CopyResult
@@ -191,6 +192,7 @@ lease_copy_first(Copy *copy, char *name)
 	memcpy(name, qc_name_at(qlog_state, queue->name), queue->name_len);
 	lease->queue_name.len = queue->name_len;
 	lease->group = QC_AT(qlog_state, QcGroup, found->group)->id;
+	lease->ending = qlog_event_of_lease(found, (uint8 *) name + QLOG_NAME_MAX);
 	lease->taken = found->taken;
 	lease->held = found->nflights;
 	lease->has_acks = found->acked > 0;
@@ -263,7 +265,7 @@ static bool
 lease_look_at(uint64 id, bool read, const QlogLeasedId **named, uint32 nnamed, QlogLease *lease)
 {
 	Copy		copy = {.lease = lease, .locate = read, .whole = named == NULL, .nnamed = nnamed};
-	char	   *name = palloc(QLOG_NAME_MAX);
+	char	   *name = palloc(QLOG_NAME_MAX + QLOG_EVENT_NAMES);
 	CopyResult	result;
 
 	memset(lease, 0, sizeof(*lease));
@@ -521,30 +523,6 @@ qlog_lease_ranges(const QlogLease *lease, uint32 *nranges)
 	return ranges;
 }
 
-void
-qlog_lease_trace(const QlogLease *lease, QcTraceKind kind, int64 at, const QcStr *reason)
-{
-	bool		gives_back = kind == QC_TRACE_NACKED || kind == QC_TRACE_RELEASED;
-
-	if (qlog_trace_every(&lease->queue) == 0)
-		return;
-	for (const QlogLocation *loc = lease->locs, *end = loc + lease->nlocs; loc < end;)
-	{
-		QcTraceEvent event = {.kind = kind, .at = at, .queue = lease->queue.id, .lease = lease->id,
-			.partition = loc->partition, .position = loc->position};
-
-		for (; loc < end && loc->partition == event.partition && loc->position == event.position + event.count; loc++)
-			event.count++;
-
-		/* In an ordered partition, all later messages are given back too. */
-		if (gives_back && qc_options_ordered(&lease->queue.options, event.partition != lease->queue.default_partition))
-			event.count = QC_NACK_REST;
-		if (reason != NULL)
-			event.detail = *reason;
-		qlog_trace_answer(event);
-	}
-}
-
 int64
 qlog_lease_count_ids(Datum message_ids)
 {
@@ -622,7 +600,7 @@ qlog_lease_stage_ack(const QlogLease *lease)
 	qlog_stage_ack(lease->id, lease->group, ranges, nranges);
 	if (lease->has_members)
 		qlog_members_mark_acks(first_range, true);
-	qlog_lease_trace(lease, QC_TRACE_ACKED, 0, NULL);
+	qlog_lease_capture(lease, QC_PAST_ACKED, (QcStr) {0});
 }
 
 /*

@@ -8,11 +8,12 @@
 #ifndef QLOG_ANSWER_LEASE_H
 #define QLOG_ANSWER_LEASE_H
 
+#include "pg/capture/capture.h"
 #include "pg/xact/stage.h"
 #include "pg/answer/lease_ids.h"
 
 #include "core/delivery/lease.h"
-#include "core/format/trace.h"
+
 
 /* A private copy of a lease, palloc'ed in the caller's memory context. */
 typedef struct QlogLease
@@ -28,6 +29,7 @@ typedef struct QlogLease
 	uint32		nlocs;
 	QlogLocation *locs;			/* its messages in the order of their delivery */
 	const QlogLeasedId **named; /* their ids, after a look by id */
+	QlogEvent	ending;			/* what the history says of its delivery, apart from the kind */
 } QlogLease;
 
 /* The lease whose handler is being called, or 0. Any look at its messages raises 55006, so that the function cannot answer it. */
@@ -111,13 +113,7 @@ extern const uint8 **qlog_lease_selected_ids(const QlogLease *lease, uint32 *n);
 /* Return the messages as at most lease->nlocs palloc'ed ranges, for use in effects. */
 extern QcAckItem *qlog_lease_ranges(const QlogLease *lease, uint32 *nranges);
 
-/*
- * Trace an answer to the selected messages, if their queue is traced. `at` is its time, or 0 for
- * now, and `reason` may be NULL.
- */
-extern void qlog_lease_trace(const QlogLease *lease, QcTraceKind kind, int64 at, const QcStr *reason);
-
-/* Stage and trace the ack of the selected messages, which must be at least one. */
+/* Stage and record the ack of the selected messages, which must be at least one. */
 extern void qlog_lease_stage_ack(const QlogLease *lease);
 
 /*

@@ -64,18 +64,8 @@ ids_allocate(MemoryContext context, uint32 n)
 	return known;
 }
 
-static void
-ids_append(QlogLeaseIds *known, const QlogLocation *loc, const uint8 *id)
-{
-	QlogLeasedId *message = &known->messages[known->n++];
-
-	message->partition = loc->partition;
-	message->position = loc->position;
-	memcpy(message->id, id, QC_ID_SIZE);
-}
-
-void
-qlog_lease_remember(uint64 lease, const QlogLocation *locs, const uint8 *ids, uint32 n)
+QlogLeasedId *
+qlog_lease_ids_begin(uint32 n)
 {
 	if (n > last_room)
 	{
@@ -86,11 +76,17 @@ qlog_lease_remember(uint64 lease, const QlogLocation *locs, const uint8 *ids, ui
 		last = larger;
 		last_room = n;
 	}
+	last.lease = last.n = 0;
+	return last.messages;
+}
+
+void
+qlog_lease_remember(uint64 lease, uint32 n)
+{
+	Assert(n <= last_room);
 	last.lease = lease;
-	last.n = 0;
+	last.n = n;
 	last.sorted = false;
-	for (uint32 i = 0; i < n; i++)
-		ids_append(&last, &locs[i], ids + (size_t) i * QC_ID_SIZE);
 }
 
 void
@@ -119,17 +115,17 @@ ids_prepare_table(void)
 }
 
 bool
-qlog_id_at(const QlogLocation *loc, uint8 *id)
+qlog_id_at(const QlogLocation *loc, QlogLeasedId *found)
 {
 	QcMessage	message;
 	int64_t		created_at;
 	QcError		err;
 
-	if (qlog_shared_ids_find(loc->partition, loc->position, id))
+	if (qlog_shared_ids_find(loc->partition, loc->position, found))
 		return true;
 	if (qlog_fetch_try(loc, &message, &created_at, &err) == QC_OK)
 	{
-		memcpy(id, message.id, QC_ID_SIZE);
+		*found = qlog_leased_id(loc->partition, loc->position, &message);
 		return true;
 	}
 	if (err.code != QC_NOTFOUND && !qlog_fetch_lost(err.code))
@@ -149,11 +145,8 @@ qlog_lease_ids_read(uint64 lease, const QlogLocation *locs, uint32 n)
 	known.lease = lease;
 	for (uint32 i = 0; i < n; i++)
 	{
-		uint8		id[QC_ID_SIZE];
-
 		CHECK_FOR_INTERRUPTS();
-		if (qlog_id_at(&locs[i], id))
-			ids_append(&known, &locs[i], id);
+		known.n += qlog_id_at(&locs[i], &known.messages[known.n]);
 	}
 	entry = hash_search(others, &lease, HASH_ENTER, NULL);
 	*entry = known;

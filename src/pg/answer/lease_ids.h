@@ -12,7 +12,7 @@
 #define QLOG_ANSWER_LEASE_IDS_H
 
 #include "pg/read/fetch.h"
-#include "pg/answer/shared_ids.h"
+#include "pg/shared/shared_ids.h"
 
 /* The readable messages of one lease. Some of them may have left it since. */
 typedef struct QlogLeaseIds
@@ -24,8 +24,9 @@ typedef struct QlogLeaseIds
 	const QlogLeasedId **by_id;
 } QlogLeaseIds;
 
-/* Store the n ids (16 bytes each) of a delivery in place of the previous delivery. */
-extern void qlog_lease_remember(uint64 lease, const QlogLocation *locs, const uint8 *ids, uint32 n);
+/* Forget the last delivery, and return room for the n ids of the next. qlog_lease_remember then says how many it has. */
+extern QlogLeasedId *qlog_lease_ids_begin(uint32 n);
+extern void qlog_lease_remember(uint64 lease, uint32 n);
 
 /* Offer the ids of the last delivery to other sessions (shared_ids.h). */
 extern void qlog_lease_ids_share(void);
@@ -34,7 +35,7 @@ extern void qlog_lease_ids_share(void);
  * Find the id of one message. Unless a pop has shared it, it is read from the log. Returns false for a lost or removed
  * message, and raises other read errors.
  */
-extern bool qlog_id_at(const QlogLocation *loc, uint8 *id);
+extern bool qlog_id_at(const QlogLocation *loc, QlogLeasedId *found);
 
 /* Find the ids of all n messages of a lease that is not cached in that way, and store them. */
 extern QlogLeaseIds *qlog_lease_ids_read(uint64 lease, const QlogLocation *locs, uint32 n);

@@ -31,7 +31,7 @@
 #include "pg/shared/prefault.h"
 #include "pg/shared/shmem.h"
 #include "pg/shared/upkeep_call.h"
-#include "pg/trace/capture.h"
+#include "pg/capture/flights.h"
 #include "pg/xact/given_back.h"
 #include "pg/xact/put_back.h"
 #include "pg/xact/require_ack.h"
@@ -69,6 +69,7 @@ typedef struct Answer
 	bool		may_count;		/* of that conflict */
 	bool		backs_off;		/* it is for a refusal instead */
 	bool		only_partition; /* of that refusal */
+	QcPastKind	kind;			/* for the history, unless it costs an attempt */
 
 	/* renew */
 	QcRenew		renew;
@@ -182,6 +183,16 @@ nack_sequence_withheld(const Answer *answer, QcPlan *plan)
 		qlog_given_back_withhold((QcWithheld) {.partition = loc->partition, .position = loc->position, .group = slice->group, .lease = answer->lease}, until, now);
 }
 
+/* Record the nack that is about to be logged. Messages that come back at once without a failure may never have run, and get no row. */
+static void
+nack_capture(const Answer *answer)
+{
+	QcPastKind	kind = answer->costs_attempt ? QC_PAST_FAILED : answer->kind;
+
+	qlog_capture_nack(qc_lease_by_id(qlog_state, answer->lease), kind, kind != QC_PAST_POSTPONED || answer->nack.delay_us != 0,
+					  answer->nack.reason, answer->ranges, answer->nranges);
+}
+
 /*
  * Sequence the answer, and note its time and how many messages left the lease. So many of them become
  * dead letters, which have the reason in their records. The caller holds the state lock exclusively.
@@ -193,6 +204,8 @@ nack_sequence(Answer *answer, QcPlan *plan, uint32 letters)
 	QcLease    *lease;
 
 	qc_assert_exclusive(qlog_state);
+	if (answer->nranges > 0)
+		nack_capture(answer);
 	if (answer->withheld != NULL)
 		nack_sequence_withheld(answer, plan);
 	else
@@ -395,7 +408,7 @@ nack_with_letters(Answer *answer, const QlogLease *lease)
 	if (qlog_append_end_dependent(plan) == 0)
 		return false;
 	qlog_write(plan->seq);
-	qlog_letters_trace(answer->letters, ops + 1);
+	qlog_letters_capture(answer->letters, ops + 1);
 	qlog_upkeep_call(answer->letters->database, QLOG_UPKEEP_MESSAGES);
 	return true;
 }
@@ -497,11 +510,11 @@ nack_cut_slice(Answer *answer, QlogLease *rest)
 }
 
 /*
- * Give back the selected messages in one entry, and trace that with the time `at`. Returns false if
+ * Give back the selected messages in one entry. Returns false if
  * the lease is gone or a message is pinned. Takes the state lock.
  */
 static bool
-nack_log_slice(Answer *answer, const QlogLease *slice, int64 at)
+nack_log_slice(Answer *answer, const QlogLease *slice)
 {
 	bool		logged;
 
@@ -520,14 +533,14 @@ nack_log_slice(Answer *answer, const QlogLease *slice, int64 at)
 		answer->is_cut_short = true;
 		return false;
 	}
-	qlog_lease_trace(slice, answer->costs_attempt ? QC_TRACE_NACKED : QC_TRACE_RELEASED, at, &answer->nack.reason);
+	qlog_capture_publish();
 	answer->given += answer->nflights;
 	return true;
 }
 
 /* Give back the selected messages of a large lease slice by slice, until it is gone or a message is pinned. */
 static void
-nack_log_slices(Answer *answer, const QlogLease *selected, int64 at)
+nack_log_slices(Answer *answer, const QlogLease *selected)
 {
 	QlogLease	rest = *selected;
 
@@ -540,7 +553,7 @@ nack_log_slices(Answer *answer, const QlogLease *selected, int64 at)
 		qlog_prefault_state(rest.nlocs);
 		slice = nack_cut_slice(answer, &rest);
 		answer->ranges = qlog_lease_ranges(&slice, &answer->nranges);
-		if (!nack_log_slice(answer, &slice, at))
+		if (!nack_log_slice(answer, &slice))
 			break;
 		if (rest.nlocs > 0)
 			qlog_yield_state();
@@ -630,7 +643,6 @@ nack_try(Answer *answer, bool by_id, Datum ids)
 {
 	QlogLease	lease;
 	int64		given_before = answer->given;
-	int64		at;
 
 	answer->is_cut_short = !qlog_lease_look(answer->lease, false, by_id, ids, &lease);
 	if (answer->is_cut_short)
@@ -659,12 +671,10 @@ nack_try(Answer *answer, bool by_id, Datum ids)
 	else if (answer->is_unjudged)
 		nack_judge_conflict(answer, &lease);
 
-	/* In a trace, the answer must come before the next delivery and before the dead letter. */
-	at = qlog_trace_every(&lease.queue) == 0 ? 0 : qlog_trace_now(QC_TRACE_NACKED);
 	if (lease.held > QC_SLICE_RUNS)
-		nack_log_slices(answer, &lease, at);
+		nack_log_slices(answer, &lease);
 	else
-		(void) nack_log_slice(answer, &lease, at);
+		(void) nack_log_slice(answer, &lease);
 
 	/* If fewer have left than were selected, an ack may have come first. */
 	if (by_id && lease.nlocs < lease.held && answer->given - given_before >= lease.nlocs)
@@ -722,7 +732,7 @@ nack_give_back(Answer *answer, bool by_id, Datum ids)
 int64
 qlog_give_back(const QcNack *nack, bool by_id, Datum ids)
 {
-	Answer		answer = {.lease = nack->lease, .nack = *nack, .costs_attempt = nack->spared == 0};
+	Answer		answer = {.lease = nack->lease, .nack = *nack, .costs_attempt = nack->spared == 0, .kind = QC_PAST_POSTPONED};
 
 	nack_give_back(&answer, by_id, ids);
 	return answer.given;
@@ -731,16 +741,16 @@ qlog_give_back(const QcNack *nack, bool by_id, Datum ids)
 int64
 qlog_release(const QcNack *nack, bool by_id, Datum ids)
 {
-	Answer		answer = {.lease = nack->lease, .nack = *nack, .may_count_late = true};
+	Answer		answer = {.lease = nack->lease, .nack = *nack, .may_count_late = true, .kind = QC_PAST_POSTPONED};
 
 	nack_give_back(&answer, by_id, ids);
 	return answer.given;
 }
 
 int64
-qlog_give_back_after_conflict(const QcNack *nack, bool may_count, bool by_id, Datum ids, bool *costs_attempt)
+qlog_give_back_after_conflict(const QcNack *nack, QcPastKind kind, bool may_count, bool by_id, Datum ids, bool *costs_attempt)
 {
-	Answer		answer = {.lease = nack->lease, .nack = *nack, .is_unjudged = true, .may_count = may_count};
+	Answer		answer = {.lease = nack->lease, .nack = *nack, .is_unjudged = true, .may_count = may_count, .kind = kind};
 
 	answer.nack.spared = QC_NACK_WAITS;
 	nack_give_back(&answer, by_id, ids);
@@ -752,7 +762,7 @@ int64
 qlog_back_off(const QcNack *nack, bool only_partition, bool by_id, Datum ids)
 {
 	Answer		answer = {.lease = nack->lease, .nack = *nack, .is_unjudged = true, .backs_off = true,
-		.only_partition = only_partition};
+		.only_partition = only_partition, .kind = QC_PAST_UNAVAILABLE};
 
 	answer.nack.spared = QC_NACK_REFUSED;
 	nack_give_back(&answer, by_id, ids);

@@ -45,6 +45,7 @@ strays_answered_ids(uint32 *n)
 		for (uint32 i = 0; i < done->count && !done->stays; i++)
 		{
 			QlogLocation loc = {0};
+			QlogLeasedId found;
 			QcPartition *partition;
 			QcRef		hint = 0;
 
@@ -54,7 +55,8 @@ strays_answered_ids(uint32 *n)
 			if (partition != NULL)
 				qlog_locate(partition, done->first + i, 0, &hint, &loc);
 			qlog_unlock_state();
-			*n += partition != NULL && qlog_id_at(&loc, ids + (Size) *n * QC_ID_SIZE);
+			if (partition != NULL && qlog_id_at(&loc, &found))
+				memcpy(ids + (Size) (*n)++ * QC_ID_SIZE, found.id, QC_ID_SIZE);
 		}
 	}
 	qsort(ids, *n, QC_ID_SIZE, qlog_ids_compare);

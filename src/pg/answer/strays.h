@@ -9,7 +9,7 @@
 #ifndef QLOG_ANSWER_STRAYS_H
 #define QLOG_ANSWER_STRAYS_H
 
-#include "pg/answer/shared_ids.h"
+#include "pg/shared/shared_ids.h"
 
 /*
  * Note the ids of a uuid[] that are not among the n messages which the lease holds, or held at its end. With has_acks, a part

@@ -11,6 +11,7 @@
 #include "pg/base/settings.h"
 #include "pg/base/times.h"
 #include "pg/catalog/lookup.h"
+#include "pg/change/finish_capture.h"
 #include "pg/log/append.h"
 #include "pg/log/heartbeat.h"
 #include "pg/shared/shmem.h"
@@ -62,13 +63,17 @@ static uint32
 overflow_put_postponed(const QlogFinish *request, QcPartition *partition, QcWriter *w)
 {
 	QcHolders	found;
-	bool		waits = false;
+	const QcHolder *waiting = NULL;
 
 	qc_finish_holders(qlog_state, partition, request->position, &found);
 	for (const QcHolder *holder = found.holders; holder < found.holders + found.n; holder++)
-		waits |= holder->group->id == request->group && holder->flight != NULL && qc_flight_postponed(holder->flight, qlog_now());
-	if (!waits)
+		{
+		if (holder->group->id == request->group && holder->flight != NULL && qc_flight_postponed(holder->flight, qlog_now()))
+			waiting = holder;
+	}
+	if (waiting == NULL)
 		return 0;
+	qlog_finish_capture(request, partition, waiting, true);
 	if (found.n == 1)
 	{
 		qc_effect_put(w, QC_EFFECT_CANCEL, &(QcCancel) {.side = partition->id, .position = request->position}, 0);
@@ -106,6 +111,10 @@ overflow_put(void *context, QcWriter *w)
 			neffects += overflow_put_postponed(request, partition, w);
 		else if (qc_delay_waits(qlog_state, partition->id, request->position))
 		{
+			QcHolders	found;
+
+			qc_finish_holders(qlog_state, partition, request->position, &found);
+			qlog_finish_capture_all(request, NULL, partition, &found, NULL);
 			qc_effect_put(w, QC_EFFECT_CANCEL, &(QcCancel) {.side = partition->id, .position = request->position}, 0);
 			neffects++;
 		}
@@ -137,6 +146,7 @@ overflow_log(Slice *slice, uint64 *seq)
 		slice->locker.backend = 0;
 		qlog_heartbeat_await(&queue.options, *seq == 0);
 		(void) qlog_log_small(&entry);
+		qlog_capture_publish();
 		*seq = Max(*seq, entry.seq);
 		if (slice->locker.backend == 0)
 			return;

@@ -20,7 +20,6 @@
 #include "pg/group/ttl.h"
 #include "pg/change/withdraw.h"
 #include "pg/shared/shmem.h"
-#include "pg/trace/capture.h"
 #include "pg/xact/stage_answer.h"
 
 #include "core/delivery/flight.h"
@@ -166,10 +165,11 @@ finish_request(QlogFinish request, const QlogCopy *copy)
 	return true;
 }
 
-/* Address a redriven letter to the group of this id. The name is copied into `name`. Takes the state lock, shared. */
-static void
-finish_address(uint64 queue_id, uint64 group_id, QcMessage *message, char name[QLOG_NAME_MAX])
+/* Copy the name of the group with this id into `room`. Returns no text if it is gone. Takes the state lock, shared. */
+static QlogName
+finish_group_name(uint64 queue_id, uint64 group_id, char room[QLOG_NAME_MAX])
 {
+	QlogName	name = {0};
 	const QcQueue *queue;
 	const QcGroup *group;
 
@@ -177,12 +177,9 @@ finish_address(uint64 queue_id, uint64 group_id, QcMessage *message, char name[Q
 	queue = qc_queue_by_id(qlog_state, queue_id);
 	group = queue == NULL ? NULL : qc_group_listed(qlog_state, queue, group_id);
 	if (group != NULL)
-	{
-		message->flags |= QC_FRAME_ROUTE;
-		message->group = memcpy(name, qc_name_at(qlog_state, group->name), group->name_len);
-		message->group_len = group->name_len;
-	}
+		name = (QlogName) {memcpy(room, qc_name_at(qlog_state, group->name), group->name_len), group->name_len};
 	qlog_unlock_state();
+	return name;
 }
 
 /* Stage the purge of a dead letter, or its redrive at a time, for its own group. Returns false if it is gone. */
@@ -194,7 +191,8 @@ finish_letter(const QlogQueue *queue, QlogName name, const QlogCopy *copy, int64
 	QlogTarget	target = {.due = due};
 	QcMessage	message;
 	int64		created_at;
-	char		group[QLOG_NAME_MAX];
+	char		room[QLOG_NAME_MAX];
+	QlogName	group = finish_group_name(queue->id, copy->holders[0].group, room);
 
 	if (!qlog_dead_find(loc->partition, loc->position, &letter))
 		return false;
@@ -205,6 +203,7 @@ finish_letter(const QlogQueue *queue, QlogName name, const QlogCopy *copy, int64
 	if (due == QLOG_DELETE)
 	{
 		qlog_stage_purge_letter(loc->partition, loc->position);
+		qlog_dead_capture(QC_PAST_DELETED, queue, group, &letter);
 		if (!keeps_history && !qlog_delete_keeps_id(queue, copy))
 			qlog_withdraw_finished(queue, copy);
 		return true;
@@ -219,10 +218,15 @@ finish_letter(const QlogQueue *queue, QlogName name, const QlogCopy *copy, int64
 	else
 		qlog_push_notify(queue, name);
 	message.flags &= (uint8) ~(QC_FRAME_DEAD | QC_FRAME_ROUTE | QC_FRAME_IMPORTED);
-	if (copy->ngroups > 1)
-		finish_address(queue->id, copy->holders[0].group, &message, group);
+	if (copy->ngroups > 1 && group.text != NULL)
+	{
+		message.flags |= QC_FRAME_ROUTE;
+		message.group = (const uint8 *) group.text;
+		message.group_len = group.len;
+	}
 	qlog_stage_redriven(&target, &message);
 	qlog_stage_redrive(loc->partition, &(QcRedriveItem) {.first = loc->position, .count = 1}, 1);
+	qlog_dead_capture(QC_PAST_REDRIVEN, queue, group, &letter);
 	return true;
 }
 
@@ -264,13 +268,20 @@ finish_check_pause(const QlogQueue *queue, const QlogCopy *copy, uint64 group)
 			 errhint("Give a finite time.")));
 }
 
+static uint64
+finish_dedup_of(const QlogCopy *copy)
+{
+	return copy->dedup ? qc_past_dedup_of_hash(copy->hash) : 0;
+}
+
 bool
 qlog_finish_locked(const QlogQueue *queue, QlogName queue_name, QlogCopy *copy, uint64 group, int64 due, CommandId command)
 {
 	QlogFinish	request = {.queue = queue->id, .partition = copy->loc.partition, .position = copy->loc.position, .due = due,
 		.group = (uint32) (group == QLOG_ALL_GROUPS ? copy->only : group), .command = command,
 		.addressed = copy->only != QLOG_ALL_GROUPS,
-		.traced = qlog_trace_samples(qlog_trace_every(queue), copy->id)};
+		.dedup = finish_dedup_of(copy),
+	.is_ack = queue->options.value[QC_OPT_NUMBERED] != 0 && (copy->delivered || copy->imported)};
 	bool		keeps_history = due == QLOG_DELETE && finish_keeps_history(queue, copy, group);
 
 	if (due == QC_NEVER)
@@ -287,6 +298,8 @@ qlog_finish_locked(const QlogQueue *queue, QlogName queue_name, QlogCopy *copy, 
 	request.keeps_id = due == QLOG_DELETE && ((keeps_history && copy->side == QC_SIDE_NONE) || qlog_delete_keeps_id(queue, copy));
 	if (!finish_request(request, copy))
 		return false;
+	if (due == QLOG_DELETE && copy->loc.partition == 0)
+		qlog_capture_own_push(QC_PAST_DELETED, qlog_recording(queue->id, queue->log, &queue->options), copy->id, request.dedup);
 	if (due == QLOG_DELETE && !request.keeps_id && !keeps_history)
 		qlog_withdraw_finished(queue, copy);
 	else if (due != QLOG_DELETE && due <= qlog_now())
@@ -298,7 +311,7 @@ bool
 qlog_finish_as_dead(const QlogQueue *queue, QlogName queue_name, const QlogCopy *copy, uint64 group, CommandId command)
 {
 	QlogFinish	request = {.queue = queue->id, .partition = copy->loc.partition, .position = copy->loc.position, .due = QLOG_DELETE,
-		.group = (uint32) group, .command = command, .dies = true, .traced = qlog_trace_samples(qlog_trace_every(queue), copy->id)};
+		.group = (uint32) group, .command = command, .dies = true, .dedup = finish_dedup_of(copy)};
 
 	qlog_finish_dead_prepare(queue, queue_name, copy, group);
 	memcpy(request.id, copy->id, QC_ID_SIZE);

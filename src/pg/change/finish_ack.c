@@ -7,6 +7,7 @@
 #include "pg/change/finish_ack.h"
 
 #include "pg/answer/lease.h"
+#include "pg/change/finish_capture.h"
 #include "pg/shared/shmem.h"
 #include "pg/xact/parts.h"
 #include "pg/xact/stage_answer.h"
@@ -40,6 +41,26 @@ ack_find_lease(const QlogFinish *request, uint32 n)
 	return id;
 }
 
+/* Record the deletes of the messages that are pinned in a lease. Takes the state lock, shared. */
+static void
+ack_capture_requests(uint64 lease_id)
+{
+	const QcLease *lease;
+
+	qlog_capture_reserve();
+	qlog_lock_state_shared();
+	lease = qc_lease_by_id(qlog_state, lease_id);
+	for (const QlogFinish *request = qlog_stage.finishes; lease != NULL && request < qlog_stage.finishes + qlog_stage.nfinishes; request++)
+	{
+		const QcPartition *partition = qc_resident_by_id(qlog_state, request->partition);
+
+		if (partition != NULL)
+			qlog_finish_capture(request, partition,
+								&(QcHolder) {QC_AT(qlog_state, QcGroup, lease->group), qc_lease_flight(qlog_state, lease, partition, request->position)}, true);
+	}
+	qlog_unlock_state();
+}
+
 /* Pinning checks that the lease holds each message. No message has two requests, as the second would have been refused. */
 bool
 qlog_finish_as_ack(void)
@@ -65,7 +86,10 @@ qlog_finish_as_ack(void)
 	/* The lock that a large ack needs comes before the pins, so that none is held while it waits. */
 	qlog_parts_exclude_purges_if_large();
 	if (qlog_pins_try())
+	{
+		ack_capture_requests(lease.id);
 		return true;
+	}
 	qlog_stage.nops = qlog_stage.ndone = 0;
 	return false;
 }

@@ -21,6 +21,7 @@
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/namelock.h"
 #include "pg/catalog/partition.h"
+#include "pg/change/finish_capture.h"
 #include "pg/files/sleepers.h"
 #include "pg/log/decisions.h"
 #include "pg/log/dependency.h"
@@ -35,7 +36,6 @@
 #include "pg/push/twin.h"
 #include "pg/change/withdraw.h"
 #include "pg/shared/shmem.h"
-#include "pg/trace/capture.h"
 #include "pg/xact/claims.h"
 #include "pg/xact/parts.h"
 #include "pg/xact/pins.h"
@@ -101,6 +101,7 @@ typedef struct Finisher
 	int64		gaps;			/* new ranges so far */
 	QcRoom		room;			/* the efforts to make room for the next */
 	uint64		offered;		/* positions so far */
+	QlogOwnAnswers answered;	/* of the message at hand */
 	uint64		partition;		/* at hand */
 	uint32		nahead;
 	Ahead		ahead[QC_GROUPS_MAX];
@@ -355,6 +356,7 @@ finish_judge(Finisher *f, const uint32 *numbers, uint32 n, int64 now)
 	if (!found.unfinished || (found.n > 0 && !concerned))
 		return VERDICT_DONE;
 	claim->committing = true;
+	qlog_finish_capture_all(last, requests, partition, &found, &f->answered);
 
 	/* A paused message holds its key from its place, so it is never removed and copied. */
 	whole &= last->due != QC_NEVER;
@@ -478,6 +480,8 @@ finish_judge_all(Finisher *f)
 		f->steps = qlog_stage_grow(f->steps, f->nsteps + QC_GROUPS_MAX, &f->maxsteps, sizeof(Step), 2 * QC_GROUPS_MAX);
 		f->copies = qlog_stage_grow(f->copies, f->ncopies, &f->maxcopies, sizeof(Copy), 4);
 		qlog_at_work_reserve();
+		qlog_own_answers_find(first, &f->answered);
+		qlog_capture_reserve();
 		CHECK_FOR_INTERRUPTS();
 		qlog_lock_state();
 		verdict = finish_judge(f, numbers + at, n, now);
@@ -601,6 +605,24 @@ finish_stage_all(Finisher *f)
 
 /* ---- the twins that pushes replace ---- */
 
+static bool
+finish_is_leased(const QcHolder *holder)
+{
+	return holder->flight != NULL && holder->flight->lease != 0;
+}
+
+/* A twin ends at once for the groups in which nobody holds it. The others get their rows when their leases end. */
+static Verdict
+finish_spare_leased_twin(const QlogFinish *request, const QcPartition *partition, const QcHolders *found)
+{
+	for (const QcHolder *holder = found->holders; holder < found->holders + found->n; holder++)
+	{
+		if (!finish_is_leased(holder))
+			qlog_finish_capture(request, partition, holder, false);
+	}
+	return VERDICT_LEASED;
+}
+
 /*
  * Lock the twin of a push, if it is unfinished and nobody holds it. request->whole tells
  * whether that was so. The caller holds the state lock exclusively, which the lookup may release.
@@ -650,8 +672,8 @@ finish_judge_twin(Finisher *f, const QlogDedup *dedup, QlogFinish *request, QcCl
 	}
 	for (uint32 i = 0; i < found.n; i++)
 	{
-		if (found.holders[i].flight != NULL && found.holders[i].flight->lease != 0)
-			return VERDICT_LEASED;
+		if (finish_is_leased(&found.holders[i]))
+			return finish_spare_leased_twin(request, partition, &found);
 	}
 	if (f->xid == InvalidTransactionId)
 		return VERDICT_NO_XID;
@@ -660,6 +682,7 @@ finish_judge_twin(Finisher *f, const QlogDedup *dedup, QlogFinish *request, QcCl
 	if (claim == NULL)
 		return VERDICT_FULL;
 	claim->committing = true;
+	qlog_finish_capture_all(request, NULL, partition, &found, NULL);
 	request->whole = true;
 	f->nahead = 0;
 	return finish_remove_message(f, request, partition, &found) ? VERDICT_DONE : VERDICT_FULL;
@@ -693,8 +716,7 @@ finish_claim_twins(Finisher *f)
 	for (uint32 i = 0; i < qlog_stage.dedups.count; i++)
 	{
 		QlogDedup	dedup;
-		QlogFinish	request = {.group = QLOG_ALL_GROUPS, .due = QLOG_DELETE};
-		QlogQueue	queue;
+		QlogFinish	request = {.group = QLOG_ALL_GROUPS, .due = QLOG_DELETE, .is_replaced = true};
 		Verdict		verdict;
 		QcClaimant	other = {0};
 		QlogPause	pause = {0};
@@ -702,6 +724,8 @@ finish_claim_twins(Finisher *f)
 		if (!qlog_twin_get_replacer(i, &dedup))
 			continue;
 		request.queue = dedup.queue;
+		request.dedup = qc_past_dedup_of_hash(dedup.hash);
+		qlog_capture_reserve();
 		f->steps = qlog_stage_grow(f->steps, f->nsteps, &f->maxsteps, sizeof(Step), 4);
 		do
 		{
@@ -729,9 +753,8 @@ finish_claim_twins(Finisher *f)
 			continue;
 		qlog_twin_check_replacer(&dedup, request.id);
 
-		/* The trace needs the request, and so does a later round if the twin was locked before. */
-		request.traced = qlog_queue_by_id(dedup.queue, &queue) && qlog_trace_samples(qlog_trace_every(&queue), request.id);
-		if (request.traced || other.backend == QLOG_MY_BACKEND)
+		/* A later round needs the request if the twin was locked before. */
+		if (other.backend == QLOG_MY_BACKEND)
 			qlog_stage_finish(&request);
 	}
 	return true;
@@ -863,20 +886,4 @@ qlog_finish_stage(bool has_cordons)
 	finish_judge_all(f);
 	finish_stage_all(f);
 	MemoryContextSwitchTo(caller);
-}
-
-void
-qlog_finish_end(bool committed)
-{
-	qlog_at_work_end(committed);
-	for (const QlogFinish *request = qlog_stage.finishes; committed && request < qlog_stage.finishes + qlog_stage.nfinishes; request++)
-	{
-		QcMessage	message = {0};
-
-		if (!request->traced || request->due != QLOG_DELETE ||
-			!(request->dies ? qlog_stage_find_finish(request->queue, request->id, request->partition, request->position, request->group) == request : request->whole))
-			continue;
-		memcpy(message.id, request->id, QC_ID_SIZE);
-		qlog_trace_message((QcTraceEvent) {.kind = request->dies ? QC_TRACE_DEAD : QC_TRACE_CANCELLED, .queue = request->queue}, &message);
-	}
 }

@@ -13,7 +13,4 @@ extern void qlog_finish_stage(bool has_cordons);
 /* Claim the dedup ids, and then pin the answers. These claims make the replacers of one id take turns. */
 extern void qlog_finish_claim_ids(void);
 
-/* The entries are settled or undone. Never raises. */
-extern void qlog_finish_end(bool committed);
-
 #endif							/* QLOG_CHANGE_FINISH_COMMIT_H */

@@ -76,8 +76,10 @@ paused_delete_twin(const QlogDedup *dedup, QlogCopy *twin)
 		return;
 	for (uint32 i = 0; i < twin->n; i++)
 	{
-		if (paused_is_deletable(twin, &twin->holders[i]))
-			(void) qlog_finish_locked(&queue, name, twin, twin->holders[i].group, QLOG_DELETE, InvalidCommandId);
+		uint32		request = qlog_stage_finishes();
+
+		if (paused_is_deletable(twin, &twin->holders[i]) && qlog_finish_locked(&queue, name, twin, twin->holders[i].group, QLOG_DELETE, InvalidCommandId))
+			qlog_stage.finishes[request].is_replaced = true;
 	}
 }
 

@@ -12,6 +12,7 @@
 
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
+#include "pg/capture/capture.h"
 #include "pg/catalog/back_off_end.h"
 #include "pg/files/backup.h"
 #include "pg/files/open_files.h"
@@ -25,7 +26,6 @@
 #include "pg/shared/shmem.h"
 #include "pg/shared/tasks_due.h"
 #include "pg/shared/upkeep_call.h"
-#include "pg/trace/capture.h"
 #include "pg/xact/calls.h"
 #include "pg/xact/job.h"
 #include "pg/xact/late_writes.h"
@@ -62,10 +62,7 @@ events_for_upkeep(void)
 	return QLOG_UPKEEP_NO_EVENT;
 }
 
-/*
- * A trace records a rollback before another consumer can receive its messages, and a commit only
- * after its work is durable.
- */
+/* The end of a transaction that has used qlog. */
 static pg_noinline void
 events_with_queues(XactEvent event)
 {
@@ -73,7 +70,7 @@ events_with_queues(XactEvent event)
 
 	if (qlog_stage.acks_members && event == XACT_EVENT_PRE_COMMIT)
 		qlog_member_acks_pre_commit();
-	qlog_trace_before_event(event);
+	qlog_capture_before_event(event);
 	qlog_audit_before_event(event);
 	if (event == XACT_EVENT_COMMIT)
 		qlog_calls_show_change();
@@ -86,7 +83,7 @@ events_with_queues(XactEvent event)
 		qlog_upkeep_call(MyDatabaseId, upkeep);
 	qlog_audit_after_event(event);
 	qlog_seen_wal_event(event);
-	qlog_trace_after_event(event);
+	qlog_capture_after_event(event);
 	may_have_files = true;
 	if (event == XACT_EVENT_COMMIT || event == XACT_EVENT_ABORT)
 		qlog_give_back_memory();
@@ -164,7 +161,7 @@ events_on_subxact(SubXactEvent event, SubTransactionId mine, SubTransactionId pa
 		return;
 	if (qlog_touched)
 	{
-		qlog_trace_roll_back(mine);
+		qlog_capture_roll_back(mine);
 		qlog_audit_roll_back(mine);
 		qlog_back_off_end_roll_back(mine);
 		qlog_stage_subabort(GetCurrentTransactionNestLevel());

@@ -17,6 +17,7 @@
 #include "pg/base/settings.h"
 #include "pg/base/sqlstates.h"
 #include "pg/catalog/record.h"
+#include "pg/change/at_work.h"
 #include "pg/change/finish_commit.h"
 #include "pg/change/lockers.h"
 #include "pg/change/seek_back.h"
@@ -549,7 +550,7 @@ xact_commit(void)
 	qlog_async_pushes_commit(plan_begun && plan->xid == 0 ? plan : NULL);
 	if (qlog_stage.fences)
 		qlog_pins_release();
-	qlog_finish_end(true);
+	qlog_at_work_end(true);
 	qlog_dedup_end(plan_begun && !in_parts);
 	if (catalog_changed)
 		pg_atomic_fetch_add_u32(&qlog_shared->catalog_generation, 1);
@@ -574,7 +575,7 @@ xact_abort(void)
 
 	/* Only now may the leases expire, because a follower must learn of the rollback first (W6). */
 	qlog_pins_release();
-	qlog_finish_end(false);
+	qlog_at_work_end(false);
 	qlog_dedup_end(false);
 	if (order != NULL)
 		qlog_append_cancel(&order->plan);

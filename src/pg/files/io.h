@@ -43,6 +43,9 @@ extern void qlog_io_drop_cached(int fd);
 /* The same for a handle of the I/O table. */
 extern void qlog_io_drop_handle(QcHandle handle);
 
+/* Sync a file that qlog can do without, so that a failure is no PANIC. Returns 0 or an errno value. */
+extern int	qlog_io_sync_expendable(QcHandle handle);
+
 /* Ask the kernel to begin storing the dirty pages of a file. This makes nothing durable. */
 extern void qlog_io_writeback(QcHandle handle);
 

@@ -244,6 +244,25 @@ qlog_dead_partition_name(const QlogDeadLetter *letter, const QcMessage *message)
 	return qlog_partition_name(qlog_dead_partition_datum(letter->target, &gone));
 }
 
+void
+qlog_dead_capture(QcPastKind kind, const QlogQueue *queue, QlogName group, QlogDeadLetter *letter)
+{
+	QlogEvent	event = {.kind = kind, .queue = qlog_recording(queue->id, queue->log, &queue->options), .is_at_commit = true,
+	.group = qlog_event_str(group.text, group.len)};
+	QlogEventJob job;
+	QlogName	partition;
+	QcMessage	message;
+	int64		created_at;
+	QcError		err;
+
+	if (!qlog_records_anything(event.queue) || qlog_dead_read(letter, &message, &created_at, &err) != QC_OK || letter->cause == QC_DEAD_UNREADABLE)
+		return;
+	partition = qlog_dead_partition_name(letter, &message);
+	job = qlog_event_job_of(&message);
+	job.name = qlog_event_str(partition.text, partition.len);
+	qlog_capture_message(&event, &job, &message);
+}
+
 uint64
 qlog_dead_side_of_group(const QlogQueue *queue, QlogName queue_name, QlogName group_name)
 {

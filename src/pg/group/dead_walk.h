@@ -8,6 +8,7 @@
 #ifndef QLOG_GROUP_DEAD_WALK_H
 #define QLOG_GROUP_DEAD_WALK_H
 
+#include "pg/capture/capture.h"
 #include "pg/read/fetch.h"
 #include "pg/xact/stage.h"
 
@@ -83,6 +84,9 @@ extern Datum qlog_dead_partition_datum(uint64 id, bool *null);
 
 /* Return the name of a letter's partition. The frame of a very large letter lacks that name. */
 extern QlogName qlog_dead_partition_name(const QlogDeadLetter *letter, const QcMessage *message);
+
+/* Record that the commit deletes or redrives a letter of a group. This reads the letter. A damaged one has no id, and gets no row. */
+extern void qlog_dead_capture(QcPastKind kind, const QlogQueue *queue, QlogName group, QlogDeadLetter *letter);
 
 /*
  * Return the id of a group's side queue, or 0. Raises an error if the group does not exist. Takes

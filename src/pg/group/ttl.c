@@ -8,8 +8,9 @@
 
 #include "pg/log/append.h"
 #include "pg/log/flush.h"
-#include "pg/trace/capture.h"
+#include "pg/capture/flights.h"
 
+#include "core/delivery/finish.h"
 #include "core/delivery/flight.h"
 #include "core/delivery/lease.h"
 #include "core/delivery/pop.h"
@@ -58,8 +59,12 @@ qlog_ttl_note(QlogTtl *ttl, const QlogLocation *loc, const QcMessage *message)
 			ttl->living[ttl->nliving++] = (TtlLiving) {loc->partition, loc->position, message->expires_at};
 		return false;
 	}
-	if (!foreign && qlog_trace_samples(qlog_trace_every(ttl->queue), message->id))
-		qlog_trace_message((QcTraceEvent) {.kind = QC_TRACE_TTL_EXPIRED, .queue = ttl->queue->id}, message);
+	if (!foreign)
+	{
+		QlogLeasedId expired = qlog_leased_id(loc->partition, loc->position, message);
+
+		qlog_shared_ids_note(&expired, 1);
+	}
 	last = ttl->nexpired == 0 ? NULL : &ttl->expired[ttl->nexpired - 1];
 	if (last != NULL && last->partition == loc->partition && last->first + last->count == loc->position &&
 		last->count < SLICE_MAX && ttl->foreign[ttl->nexpired - 1] == foreign)
@@ -88,6 +93,44 @@ ttl_was_sought(const QlogTtl *ttl, uint64 id)
 	return cursor == NULL || cursor->sought > ttl->seq;
 }
 
+/* Is the group about to lose a message, or has another pop come first? The caller holds the state lock exclusively. */
+static bool
+ttl_is_still_ours(const QlogTtl *ttl, QcPartition *partition, uint64 position)
+{
+	QcHolders	found;
+
+	qc_finish_holders(qlog_state, partition, position, &found);
+	for (const QcHolder *holder = found.holders; holder < found.holders + found.n; holder++)
+	{
+		const QcLease *lease = holder->flight == NULL ? NULL : QC_AT(qlog_state, QcLease, holder->flight->lease);
+
+		if (holder->group->id == ttl->group && (lease == NULL ? 0 : lease->id) == ttl->lease)
+			return true;
+	}
+	return false;
+}
+
+/* Record the ends that are about to be logged. The caller holds the state lock exclusively. */
+static void
+ttl_capture(const QlogTtl *ttl)
+{
+	QlogEvent	event = {.kind = QC_PAST_EXPIRED, .queue = qlog_recording(ttl->queue->id, ttl->queue->log, &ttl->queue->options),
+	.group = qlog_event_str(ttl->group_name.text, ttl->group_name.len)};
+
+	if (!qlog_capture_begin(&event))
+		return;
+	for (const QcExpireItem *item = ttl->expired; item < ttl->expired + ttl->nexpired; item++)
+	{
+		QcPartition *partition = qc_resident_by_id(qlog_state, item->partition);
+
+		for (uint64 position = item->first; partition != NULL && position < item->first + item->count; position++)
+		{
+			if (ttl_is_still_ours(ttl, partition, position))
+				qlog_capture_place(partition->id, qlog_event_partition(partition), position, 0);
+		}
+	}
+}
+
 /*
  * Encode the effect that ends the expired messages. Returns 0, so that nothing is logged, if
  * they were chosen without a lease and a seek or a lock has intervened. The caller holds the state lock.
@@ -109,6 +152,8 @@ ttl_put(void *context, QcWriter *w)
 			return 0;
 		qc_effect_put_item(w, kind, &ttl->expired[i]);
 	}
+	if (kind == QC_EFFECT_EXPIRE)
+		ttl_capture(ttl);
 	return 1;
 }
 
@@ -125,6 +170,7 @@ ttl_submit(QlogTtl *ttl)
 		.uses = &ttl->expired[0].partition, .nuses = ttl->nexpired, .use_stride = sizeof(ttl->expired[0])};
 
 	(void) qlog_log_small(&entry);
+	qlog_capture_publish();
 }
 
 /* A large pop may have met many expired messages, so each slice of them gets an entry of its own. */

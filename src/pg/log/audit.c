@@ -9,6 +9,7 @@
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 
+#include "pg/capture/flights.h"
 #include "pg/shared/shmem.h"
 
 #include "core/delivery/standing.h"
@@ -38,6 +39,7 @@ typedef struct Audit
 	const char *target;			/* of a seek */
 	uint64		messages;		/* that are removed; of a seek: the lag before it */
 	uint64		letters;
+	bool		has_rows;		/* the history names each of these */
 	uint64		counter;		/* of a purge: the queue's, when it was last read */
 } Audit;
 
@@ -156,9 +158,9 @@ qlog_audit_purge(uint64 queue, const QlogName *partition)
 
 /* Have a purge of a group's dead letters written to the server log at commit. */
 void
-qlog_audit_purge_dead(uint64 queue, QlogName group, uint64 letters)
+qlog_audit_purge_dead(uint64 queue, QlogName group, uint64 letters, bool has_rows)
 {
-	audit_add((Audit) {.kind = AUDIT_PURGE_DEAD, .queue = queue, .letters = letters}, &group);
+	audit_add((Audit) {.kind = AUDIT_PURGE_DEAD, .queue = queue, .letters = letters, .has_rows = has_rows}, &group);
 }
 
 /* Have a group's seek written to the server log at commit. `target` describes its new position. */
@@ -297,6 +299,18 @@ audit_describe(const Audit *audit, char action[ACTION_SIZE])
 				 audit->object, audit->messages, audit->letters);
 }
 
+/* Tell the history of jobs that have gone without rows. How many a seek has removed is not known. */
+static void
+audit_capture(const Audit *audit)
+{
+	QcStr		group = {(const uint8 *) audit->group, audit->group == NULL ? 0 : (uint16) strlen(audit->group)};
+
+	if (audit->kind == AUDIT_SEEK)
+		qlog_capture_removal_in(QC_PAST_SEEK, audit->queue, group, 0);
+	else if (audit->kind != AUDIT_DROP && !audit->has_rows && audit->messages + audit->letters > 0)
+		qlog_capture_removal_in(QC_PAST_PURGE, audit->queue, group, audit->messages + audit->letters);
+}
+
 /* At commit, count the messages that the drops and seeks concern, before these take effect. */
 void
 qlog_audit_before_event(XactEvent event)
@@ -320,6 +334,7 @@ qlog_audit_after_event(XactEvent event)
 		/* Of a queue's purges only the last line is written, because it covers the earlier ones. */
 		if (audit->kind == AUDIT_PURGE && audit != audit_find_purge(audit->queue))
 			continue;
+		audit_capture(audit);
 		audit_describe(audit, action);
 		ereport(LOG_SERVER_ONLY,
 				(errmsg("role \"%s\" %s", audit->role, action),

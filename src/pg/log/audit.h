@@ -16,9 +16,10 @@
 
 #include "core/commit/plan.h"
 
-/* Note a call. These take the state lock, shared. All purges of one queue share a line. A NULL partition means all. */
+/* Note a call. These take the state lock, shared. All purges of one queue share a line. A NULL partition means all.
+ * has_rows says that the history names each letter, so that it needs no note of their removal. */
 extern void qlog_audit_purge(uint64 queue, const QlogName *partition);
-extern void qlog_audit_purge_dead(uint64 queue, QlogName group, uint64 letters);
+extern void qlog_audit_purge_dead(uint64 queue, QlogName group, uint64 letters, bool has_rows);
 extern void qlog_audit_seek(uint64 queue, QlogName group, const char *target);
 extern void qlog_audit_unsubscribe(uint64 queue, QlogName group);
 extern void qlog_audit_drop(uint64 queue);

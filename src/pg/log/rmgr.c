@@ -19,6 +19,7 @@
 #include "pg/base/compat.h"
 #include "pg/base/settings.h"
 #include "pg/base/times.h"
+#include "pg/capture/archive.h"
 #include "pg/files/standby_check.h"
 #include "pg/log/rmgr_id.h"
 #include "pg/log/stash.h"
@@ -36,7 +37,15 @@ rmgr_redo(XLogReaderState *record)
 		.end_lsn = record->EndRecPtr, .body = (const uint8 *) XLogRecGetData(record),
 		.body_len = XLogRecGetDataLen(record)};
 	TimeLineID	timeline;
+	QcPastChange change;
 
+	/* The history is no part of our recovery, so its records bypass the stash. */
+	if (stash.kind == QC_WAL_PAST)
+	{
+		if (qc_past_change_get(stash.body, stash.body_len, &change))
+			qlog_archive_redo(&change);
+		return;
+	}
 	(void) GetCurrentReplayRecPtr(&timeline);
 	stash.timeline = timeline;
 	qlog_stash_append(&stash);
@@ -87,9 +96,12 @@ rmgr_describe(StringInfo buf, XLogReaderState *record)
 	size_t		len = XLogRecGetDataLen(record);
 	QcWalEntry	entry;
 	QcWalMark	mark;
+	QcPastChange change;
 	QcError		err;
 
-	if (kind != QC_WAL_BARRIER && qc_wal_entry_decode(body, len, &entry, &err) == QC_OK)
+	if (kind == QC_WAL_PAST && qc_past_change_get(body, len, &change))
+		appendStringInfo(buf, "file " UINT64_FORMAT " offset %u", change.number, change.offset);
+	else if (kind != QC_WAL_BARRIER && qc_wal_entry_decode(body, len, &entry, &err) == QC_OK)
 		appendStringInfo(buf, "seq " UINT64_FORMAT " xid " UINT64_FORMAT " %s", entry.seq,
 						 entry.xid, entry.nparts > 0 ? "carried" : "referenced");
 	else if (kind == QC_WAL_BARRIER && qc_wal_mark_decode(body, len, &mark, &err) == QC_OK)
@@ -108,6 +120,8 @@ rmgr_identify(uint8 info)
 			return "BARRIER";
 		case QC_WAL_EPOCH:
 			return "EPOCH";
+		case QC_WAL_PAST:
+			return "HISTORY";
 	}
 	return NULL;
 }

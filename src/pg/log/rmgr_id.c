@@ -13,6 +13,7 @@
 #include "pg/base/settings.h"
 
 #include "core/format/wal_owner.h"
+#include "core/past/change.h"
 
 static const RmgrData *ours;
 static shmem_request_hook_type previous_request_hook;
@@ -99,7 +100,8 @@ rmgr_id_redo(XLogReaderState *record)
 
 	if (id == qlog_rmgr_id && id == replayed_id)
 		ours->rm_redo(record);
-	else if (qc_wal_is_ours(&content, &directory))
+	else if (qc_wal_is_ours(&content, &directory) ||
+			 (content.kind == QC_WAL_PAST && qc_past_change_get(content.body, content.body_len, &(QcPastChange) {0})))
 	{
 		rmgr_id_note(id);
 		ours->rm_redo(record);

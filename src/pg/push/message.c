@@ -25,7 +25,6 @@
 #include "pg/files/disk.h"
 #include "pg/push/twin.h"
 #include "pg/shared/shmem.h"
-#include "pg/trace/capture.h"
 
 #define CHANNEL_PREFIX "qlog."
 #define DEDUP_ID_MAX 1024
@@ -153,17 +152,13 @@ qlog_delay_target(const QlogQueue *queue, QlogName queue_name, const NullableDat
 		qlog_push_notify(queue, queue_name);
 }
 
-/* Trace a push that returns `id`. A duplicate goes into the trace of the first message. */
-static inline void
-message_trace_push(const QlogTarget *target, QcTraceKind kind, const QcMessage *message, const uint8 *id)
+void
+qlog_push_trace_sampled(const QlogTarget *target, QcPastKind kind, const QcMessage *message, const uint8 *id)
 {
-	QcMessage	named;
+	QlogEventJob job = qlog_event_job_of(message);
 
-	if (!qlog_trace_samples(target->trace_every, id))
-		return;
-	named = *message;
-	memcpy(named.id, id, QC_ID_SIZE);
-	qlog_trace_message((QcTraceEvent) {.kind = kind, .queue = target->queue}, &named);
+	job.id = id;
+	qlog_capture_message(&(QlogEvent) {.kind = kind, .queue = {target->past_id, target->log, target->trace_every}, .is_at_commit = true}, &job, message);
 }
 
 /* Refuse the message that has just been staged if COMMIT would. Before it, there were `nops` operations. */
@@ -184,7 +179,7 @@ message_note_staged(const QlogTarget *target, const QcMessage *message, uint8 *i
 {
 	message_check_room(target, message, qlog_stage.nops - 1);
 	memcpy(id, message->id, QLOG_UUID_SIZE);
-	message_trace_push(target, QC_TRACE_PUSHED, message, id);
+	qlog_push_trace(target, QC_PAST_PUSHED, message, id);
 	return true;
 }
 
@@ -233,7 +228,7 @@ message_stage_once(const QlogTarget *target, const QcMessage *message, const Qlo
 	}
 	if (payload->on_duplicate == QLOG_DUPLICATE_ERROR)
 		qlog_dedup_refuse(message);
-	message_trace_push(target, QC_TRACE_DEDUPLICATED, message, id);
+	qlog_push_trace(target, QC_PAST_DEDUPLICATED, message, id);
 	return false;
 }
 
@@ -289,6 +284,6 @@ qlog_push(const QlogTarget *target, const QlogPayload *payload, uint8 id[QLOG_UU
 	qlog_stage_message(target, &message);
 	message_check_room(target, &message, nops);
 	memcpy(id, message.id, QLOG_UUID_SIZE);
-	message_trace_push(target, QC_TRACE_PUSHED, &message, id);
+	qlog_push_trace(target, QC_PAST_PUSHED, &message, id);
 	return true;
 }

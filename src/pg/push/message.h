@@ -8,6 +8,7 @@
 #define QLOG_PUSH_MESSAGE_H
 
 #include "pg/base/uuid.h"
+#include "pg/capture/capture.h"
 #include "pg/xact/stage.h"
 
 /* The history that an imported message brings along. */
@@ -86,5 +87,15 @@ extern void qlog_payload_on_duplicate(QlogPayload *payload, Datum word, const Ql
  * discards them at a rollback.
  */
 extern void qlog_push_notify(const QlogQueue *queue, QlogName queue_name);
+
+/* Trace a push that returns `id`, if that is sampled. A duplicate goes into the trace of the first message. */
+extern void qlog_push_trace_sampled(const QlogTarget *target, QcPastKind kind, const QcMessage *message, const uint8 *id);
+
+static inline void
+qlog_push_trace(const QlogTarget *target, QcPastKind kind, const QcMessage *message, const uint8 *id)
+{
+	if (qlog_trace_samples(target->trace_every, id))
+		qlog_push_trace_sampled(target, kind, message, id);
+}
 
 #endif							/* QLOG_PUSH_MESSAGE_H */

@@ -10,6 +10,8 @@
 #include "pg/base/report.h"
 #include "pg/base/times.h"
 #include "pg/base/uuid.h"
+#include "pg/capture/capture.h"
+#include "pg/catalog/lookup.h"
 #include "pg/files/sleepers.h"
 #include "pg/log/flush.h"
 #include "pg/shared/consumers.h"
@@ -203,12 +205,15 @@ qlog_twin_replace_own(QlogDedup *dedup, const QcMessage *message)
 {
 	const QlogDedup *own = qlog_stage_find_dedup(dedup);
 	QlogFinish	request = {.queue = dedup->queue, .due = QLOG_DELETE, .group = QLOG_ALL_GROUPS, .whole = true};
+	QlogQueue	queue;
 
 	if (own == NULL)
 		return;
 	memcpy(request.id, own->id, QC_ID_SIZE);
 	twin_check_pusher(dedup, message, request.id);
 	qlog_stage_finish(&request);
+	if (qlog_queue_by_id(dedup->queue, &queue))
+		qlog_capture_own_push(QC_PAST_REPLACED, qlog_recording(queue.id, queue.log, &queue.options), request.id, qc_past_dedup_of_hash(dedup->hash));
 }
 
 /* The generation before a free one has been deleted. */
@@ -339,6 +344,7 @@ qlog_twin_delete_changed(void)
 		if (request.due == QC_NEVER || (twin.verdict == QC_DEDUP_TAKEN && qlog_twin_stays_paused(dedup.queue, &twin.cell, &copy)))
 			continue;
 		qlog_twin_check_replacer(&dedup, twin.cell.id);
+		request.is_replaced |= request.due != QLOG_DELETE || request.dies;
 		request.group = QLOG_ALL_GROUPS;
 		request.due = QLOG_DELETE;
 		request.dies = false;

@@ -237,12 +237,28 @@ replace_note_groups(const Replacement *r, List *groups, const List *definitions)
 		qlog_group_definition_note(r->successor.id, 0, true, list_nth(definitions, i));
 }
 
+/* Return the options of the successor. It goes on with the history of the old queue, which lacks the past of restored jobs. */
+static QcOptions
+replace_inherit_history(const Replacement *r)
+{
+	const QlogQueue *old = &r->change.queue;
+	QcOptions	options = old->options;
+
+	if (old->own)
+		return options;
+	qc_options_assign(&options, QC_OPT_HISTORY_OF, (int64) qc_options_past_id(&options, old->id));
+	if (r->is_for_restore || replace_survey(old->id).queue.options.value[QC_OPT_HISTORY] == 0)
+		qc_options_assign(&options, QC_OPT_HISTORY_SINCE, qlog_now());
+	return options;
+}
+
 /* Withdraw the queue's alters, and stage its drop and a successor that has the new definition. */
 static void
 replace_stage(Replacement *r, List *groups)
 {
 	const QlogQueue *old = &r->change.queue;
-	QcOptions	options = old->options;
+	QcOptions	inherited = replace_inherit_history(r);
+	QcOptions	options = inherited;
 	List	   *definitions = qlog_group_definitions(old->id);
 
 	for (uint32 i = replace_newest_op(old->id); i != QLOG_CHAIN_END; i = qlog_chains_previous(&ops_by_queue, i))
@@ -264,7 +280,7 @@ replace_stage(Replacement *r, List *groups)
 	r->successor.owner = old->owner;
 	r->successor.flags = old->flags;
 	r->successor.acl = old->acl;
-	r->successor.options = old->options;
+	r->successor.options = inherited;
 	qlog_alter_stage(&r->successor, r->name);
 
 	/* Without any group, the messages are what the default group leaves behind at the commit. */

@@ -5,6 +5,7 @@
 #ifndef QLOG_SQL_POP_READ_H
 #define QLOG_SQL_POP_READ_H
 
+#include "pg/capture/capture.h"
 #include "pg/pop/pop_take.h"
 
 /* Add a message to a result. It must not read another one. */
@@ -16,5 +17,8 @@ typedef void (*QlogPopEmit) (void *context, const QlogLocation *loc, const QcMes
  * are ended. Unreadable ones are given back with a warning, or with an error if there are no others.
  */
 extern void qlog_pop_read(Pop *pop, QlogPopEmit emit, void *context);
+
+/* Return the event that ends the delivery of a pop, without its kind. */
+extern QlogEvent qlog_pop_event(const Pop *pop);
 
 #endif							/* QLOG_SQL_POP_READ_H */

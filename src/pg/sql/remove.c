@@ -51,7 +51,7 @@ PG_FUNCTION_INFO_V1(qlog_remove_files);
 /* Patterns for the names of qlog in its directory and in each site. The first is the identity. */
 static const char *const root_names[] = {
 	"IDENTITY", "IDENTITY.tmp", "SITES*", "FLOOR*", "MEMORY*", "LOCK", "ADOPT*", "STOPPED*", "HISTORY", "pgsql_tmp.qlog_*",
-	"qlog", "store", "store.*", "traces", "replication", "snapshots", QC_DEDUP_NAME, NULL
+	"qlog", "store", "store.*", "past", "traces", "replication", "snapshots", QC_DEDUP_NAME, NULL
 };
 static const char *const site_names[QC_SITES][5] = {
 	[QC_SITE_JOURNAL] = {"q0.IDENTITY", "q0", "q0.*", QC_RESERVE_NAME, NULL},

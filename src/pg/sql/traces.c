@@ -2,27 +2,23 @@
  * traces.c
  *		queue_traces, queue_trace and the view qlog_stat_traces.
  *
- * Traces contain message ids, so they are shown to the roles that may see ids elsewhere. Reasons
- * and notes may quote a payload, so they need the privilege to pop. Client addresses are for
+ * The traces are the rows of the history that concern sampled messages. Client addresses are for
  * monitoring roles, as in pg_stat_activity.
  */
 #include "postgres.h"
 
 #include "funcapi.h"
-#include "miscadmin.h"
 #include "utils/hsearch.h"
 #include "utils/uuid.h"
 
+#include "pg/answer/dead_letter.h"
 #include "pg/base/compat.h"
-#include "pg/base/row.h"
-#include "pg/base/settings.h"
 #include "pg/catalog/admin.h"
-#include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
+#include "pg/group/copies.h"
+#include "pg/past/columns.h"
+#include "pg/past/search.h"
 #include "pg/shared/gate.h"
-#include "pg/trace/archive.h"
-#include "pg/trace/capture.h"
-#include "pg/trace/query.h"
 
 /* Arguments. */
 enum
@@ -43,38 +39,42 @@ PG_FUNCTION_INFO_V1(queue_traces);
 PG_FUNCTION_INFO_V1(queue_trace);
 PG_FUNCTION_INFO_V1(qlog_stat_traces);
 
-/* A queue that an event has named, and the current role's access to it. */
-typedef struct TracedQueue
+/* One call of queue_traces. It counts only the events that end no delivery, and finds the oldest of these first. */
+typedef struct TracesCall
 {
-	uint64		id;
-	bool		shown;			/* false also if it is dropped or in another database */
-	bool		details;
-	Datum		name;
-} TracedQueue;
+	QlogPastCall call;
+	uint64		counted;
+	QcPastRow	first;			/* of these; its strings are invalid */
+	bool		has_begun;
+	HTAB	   *leases;			/* of the deliveries that are returned */
+	int64		until;
+} TracesCall;
 
-/* Look a queue up, once for each call of queue_traces. */
-static const TracedQueue *
-traces_queue(HTAB *queues, uint64 id)
+static bool
+traces_may_see(void *context, const QcPastRow *row)
 {
-	bool		found;
-	TracedQueue *queue = hash_search(queues, &id, HASH_ENTER, &found);
-	QlogListed	listed;
-
-	if (found)
-		return queue;
-	queue->shown = qlog_list_get(id, &listed) && qlog_queue_shows_ids(id, listed.queue.owner, listed.queue.flags);
-	if (queue->shown)
-	{
-		queue->details = qlog_acl_reads(&listed.queue);
-		queue->name = qlog_text_datum(listed.name.text, listed.name.len);
-	}
-	return queue;
+	return qlog_past_queue(&((TracesCall *) context)->call.scope, row->queue)->is_shown;
 }
 
 static bool
-traces_may_see(void *queues, uint64 id)
+traces_is_answer(const QcPastRow *row)
 {
-	return traces_queue(queues, id)->shown;
+	return row->trace.lease != 0 && row->kind != QC_PAST_DELIVERED;
+}
+
+static bool
+traces_counts(void *context, const QcPastRow *row)
+{
+	return !traces_is_answer(row) && traces_may_see(context, row);
+}
+
+static void
+traces_count(void *context, const QcPastRow *row)
+{
+	TracesCall *traces = context;
+
+	if (traces->counted++ == 0)
+		traces->first = *row;
 }
 
 /* Decode the argument trace_id into palloc'ed bytes. */
@@ -89,39 +89,21 @@ traces_parse_id(const text *digits)
 	return id;
 }
 
-/* Check the arguments of queue_traces. Events beyond the retention are hidden at once. */
+/* Check the arguments of queue_traces. */
 static void
-traces_arguments(FunctionCallInfo fcinfo, QlogTraceQuery *query)
+traces_arguments(FunctionCallInfo fcinfo, QlogPastQuery *query)
 {
 	int32		batch = PG_ARGISNULL(ARG_BATCH) ? BATCH_DEFAULT : PG_GETARG_INT32(ARG_BATCH);
 
 	if (batch < 1 || batch > BATCH_MAX)
 		qlog_arg_invalid("batch", "It must be between 1 and 100000.");
 	query->limit = (uint32) batch;
-	if (!PG_ARGISNULL(ARG_QUEUE))
-	{
-		QlogName	name = qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
-		QlogQueue	queue;
-
-		qlog_queue_require(name, &queue);
-		if (!traces_may_see(query->context, queue.id))
-			qlog_acl_check(&queue, QLOG_POP, name);
-		query->queue = queue.id;
-	}
 	if (!PG_ARGISNULL(ARG_MESSAGE_ID))
-		query->message_id = PG_GETARG_UUID_P(ARG_MESSAGE_ID)->data;
+		query->id = PG_GETARG_UUID_P(ARG_MESSAGE_ID)->data;
 	if (!PG_ARGISNULL(ARG_TRACE_ID))
 		query->trace_id = traces_parse_id(PG_GETARG_TEXT_PP(ARG_TRACE_ID));
-	query->since = qlog_now() - qlog_trace_retention * USECS_PER_SEC;
-	if (!PG_ARGISNULL(ARG_SINCE))
-		query->since = Max(query->since, qlog_unix_us(PG_GETARG_TIMESTAMPTZ(ARG_SINCE)));
-	query->until = PG_ARGISNULL(ARG_UNTIL) ? PG_INT64_MAX : qlog_unix_us(PG_GETARG_TIMESTAMPTZ(ARG_UNTIL));
-}
-
-static void
-traces_add_text(QlogRow *row, bool known, QcStr value)
-{
-	qlog_row_add_if(row, known, known ? qlog_text_datum(value.bytes, value.len) : (Datum) 0);
+	query->since = qlog_past_time_argument(fcinfo->args[ARG_SINCE], PG_INT64_MIN);
+	query->until = qlog_past_time_argument(fcinfo->args[ARG_UNTIL], PG_INT64_MAX);
 }
 
 static void
@@ -130,98 +112,144 @@ traces_add_hex(QlogRow *row, const uint8 *id, Size len)
 	char		digits[2 * QC_ID_SIZE];
 
 	hex_encode((const char *) id, len, digits);
-	traces_add_text(row, !qc_trace_id_empty(id, len), (QcStr) {(const uint8 *) digits, 2 * len});
+	qlog_past_add_text(row, !qc_trace_id_empty(id, len), (QcStr) {(const uint8 *) digits, 2 * len});
+}
+
+/* Is this one of the newest events, or the end of such a delivery? Many events may share the time of the first. */
+static bool
+traces_is_within_batch(TracesCall *traces, const QcPastRow *event)
+{
+	bool		is_known;
+
+	traces->has_begun |= event->at > traces->first.at || (event->kind == traces->first.kind && memcmp(event->id, traces->first.id, QC_ID_SIZE) == 0);
+	if (!traces->has_begun || (event->at >= traces->until && !traces_is_answer(event)))
+		return false;
+	if (event->trace.lease == 0)
+		return true;
+	(void) hash_search(traces->leases, &event->trace.lease, traces_is_answer(event) ? HASH_FIND : HASH_ENTER, &is_known);
+	return is_known || !traces_is_answer(event);
 }
 
 /* Emit one row of queue_traces. */
 static void
-traces_put_row(FunctionCallInfo fcinfo, const QcTraceEvent *event, const TracedQueue *queue)
+traces_put_row(void *context, const QcPastRow *event)
 {
-	QlogRow		row = {0};
+	TracesCall *traces = context;
+	const QlogPastQueue *queue = qlog_past_queue(&traces->call.scope, event->queue);
+	const QcPastTrace *trace = &event->trace;
+	QlogRow		row;
 
-	qlog_row_add(&row, TimestampTzGetDatum(qlog_timestamptz(event->at)));
+	if (!traces_is_within_batch(traces, event))
+		return;
+	row = qlog_past_begin_row(&traces->call);
+	qlog_past_add_time(&row, event->at);
 	qlog_row_add(&row, queue->name);
-	qlog_row_add(&row, PointerGetDatum(event->message_id));
-	qlog_row_add(&row, CStringGetTextDatum(qc_trace_kind_name(event->kind)));
-	traces_add_text(&row, event->lease != 0, event->group_name);
-	traces_add_text(&row, event->partition != 0, event->partition_name);
-	qlog_row_add_if(&row, event->partition != 0, Int64GetDatum((int64) event->position));
-	qlog_row_add_if(&row, event->attempt != 0, Int32GetDatum((int32) event->attempt));
-	qlog_row_add_if(&row, event->lease != 0, Int64GetDatum((int64) event->lease));
-	qlog_row_add_if(&row, event->role != InvalidOid, ObjectIdGetDatum(event->role));
-	traces_add_text(&row, event->application.len > 0, event->application);
-	traces_add_text(&row, event->client.len > 0 && qlog_acl_monitors(), event->client);
-	qlog_row_add(&row, Int32GetDatum((int32) event->pid));
-	traces_add_hex(&row, event->context.trace_id, QC_ID_SIZE);
-	traces_add_hex(&row, event->context.span_id, QC_SPAN_ID_SIZE);
-	traces_add_text(&row, event->detail.len > 0 && queue->details, event->detail);
-	qlog_row_put(fcinfo, &row);
+	qlog_row_add(&row, PointerGetDatum(event->id));
+	qlog_row_add(&row, CStringGetTextDatum(qc_past_kind_name(event->kind)));
+	qlog_past_add_text(&row, trace->lease != 0, event->group);
+	qlog_past_add_text(&row, trace->position != 0, event->partition);
+	qlog_row_add_if(&row, trace->position != 0, Int64GetDatum((int64) trace->position - 1));
+	qlog_row_add_if(&row, trace->position != 0 && event->attempt != 0, Int32GetDatum((int32) event->attempt));
+	qlog_row_add_if(&row, trace->lease != 0, Int64GetDatum((int64) trace->lease));
+	qlog_row_add_if(&row, trace->role != InvalidOid, ObjectIdGetDatum(trace->role));
+	qlog_past_add_text(&row, trace->application.len > 0, trace->application);
+	qlog_past_add_text(&row, trace->client.len > 0 && qlog_acl_monitors(), trace->client);
+	qlog_row_add(&row, Int32GetDatum((int32) trace->pid));
+	traces_add_hex(&row, trace->context.trace_id, QC_ID_SIZE);
+	traces_add_hex(&row, trace->context.span_id, QC_SPAN_ID_SIZE);
+	qlog_past_add_text(&row, queue->shows_texts, event->cause != 0 ? qlog_dead_reason(event->cause) : event->text);
+	qlog_past_end_row(&traces->call, &row);
 }
 
 /* Return the matching events of the queues whose traces the role may see. */
 Datum
 queue_traces(PG_FUNCTION_ARGS)
 {
-	HASHCTL		control = {.keysize = sizeof(uint64), .entrysize = sizeof(TracedQueue), .hcxt = CurrentMemoryContext};
-	QlogTraceQuery query = {.may_see = traces_may_see};
-	QcTraceEvent *events;
-	uint32		n;
+	HASHCTL		control = {.keysize = sizeof(uint64), .entrysize = sizeof(uint64), .hcxt = CurrentMemoryContext};
+	TracesCall	traces = {.call = qlog_past_call(fcinfo, false)};
+	QlogPastQuery query = {.kinds = PG_UINT32_MAX, .flags = QC_PAST_TRACED, .accepts = traces_counts, .context = &traces};
+	QlogPastSnapshot snapshot;
 
-	qlog_enter_read();
-	query.context = hash_create("qlog traced queues", 16, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 	traces_arguments(fcinfo, &query);
-	InitMaterializedSRF(fcinfo, 0);
-	events = qlog_trace_query(&query, &n);
-	for (uint32 i = 0; i < n; i++)
-	{
-		CHECK_FOR_INTERRUPTS();
-		traces_put_row(fcinfo, &events[i], traces_queue(query.context, events[i].queue));
-	}
+	query.queue = traces.call.scope.only == NULL ? 0 : traces.call.scope.only->past_id;
+	snapshot = qlog_past_snapshot();
+	qlog_past_search(&snapshot, &query, traces_count);
+	if (traces.counted == 0)
+		return (Datum) 0;
+	traces.leases = hash_create("qlog traced leases", 64, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	traces.until = query.until;
+	query.since = traces.first.at;
+	query.until = PG_INT64_MAX;
+	query.limit = 0;
+	query.accepts = traces_may_see;
+	qlog_past_search(&snapshot, &query, traces_put_row);
 	return (Datum) 0;
 }
 
-/* Add a note to the trace of a message. The id of an uncommitted queue may yet go to another. */
+/* Return the job of a note. While the queue's log has the message, a search by its partition or dedup id finds the note too. */
+static QlogEventJob
+traces_job_of(const QlogQueue *queue, const uint8 *id)
+{
+	QlogEventJob job = {.position = QLOG_NO_PLACE, .id = id};
+	List	   *copies = queue->options.value[QC_OPT_HISTORY] != 0 ? qlog_copies(queue->id, queue->log, id) : NIL;
+
+	for (int i = 0; i < list_length(copies); i++)
+	{
+		const QlogCopy *copy = list_nth(copies, i);
+
+		job.partition = copy->target != 0 ? copy->target : job.partition;
+		job.dedup = copy->dedup ? qc_past_dedup_of_hash(copy->hash) : job.dedup;
+	}
+	list_free_deep(copies);
+	return job;
+}
+
+/* Add a note to the history of a message. The id of an uncommitted queue may yet go to another. */
 Datum
 queue_trace(PG_FUNCTION_ARGS)
 {
-	QcTraceEvent event = {.kind = QC_TRACE_NOTE};
-	QcMessage	message = {0};
+	QlogEvent	event = {.kind = QC_PAST_NOTE, .is_by_session = true};
+	QlogEventJob job;
 	QlogQueue	queue;
+	const uint8 *id;
 
 	qlog_enter("queue_trace()");
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	qlog_require(fcinfo, ARG_MESSAGE_ID, "message_id");
 	qlog_require(fcinfo, ARG_NOTE, "note");
 	qlog_queue_get(qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE)), QLOG_POP, &queue);
-	memcpy(message.id, PG_GETARG_UUID_P(ARG_MESSAGE_ID)->data, QC_ID_SIZE);
-	if (queue.own || !qlog_trace_samples(qlog_trace_every(&queue), message.id))
+	id = PG_GETARG_UUID_P(ARG_MESSAGE_ID)->data;
+	event.queue = qlog_recording(queue.id, queue.log, &queue.options);
+	if (queue.own || qc_trace_id_empty(id, QC_ID_SIZE) || !(event.queue.has_history || qlog_trace_samples(event.queue.trace_every, id)))
 		PG_RETURN_BOOL(false);
-	event.queue = queue.id;
-	event.detail = qlog_reason(PG_GETARG_DATUM(ARG_NOTE));
-	qlog_trace_message(event, &message);
+	job = traces_job_of(&queue, id);
+	event.text = qlog_reason(PG_GETARG_DATUM(ARG_NOTE));
+	if (qlog_capture_begin(&event))
+		qlog_capture_job(&job);
+	qlog_capture_publish();
 	PG_RETURN_BOOL(true);
 }
 
-/* Return the one row of the view. An unreadable directory must not fail a scrape of all metrics. */
+/* Return the one row of the view. */
 Datum
 qlog_stat_traces(PG_FUNCTION_ARGS)
 {
-	QlogTraceFigures figures;
-	QlogTraceFiles list;
+	QlogBufferFigures figures;
+	QcPastInventory *inventory;
 	QlogRow		row = {0};
-	QcError		err;
-	bool		listed;
+	uint64		bytes = 0;
 
 	qlog_admin_check(fcinfo, ROLE_PG_MONITOR);
 	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
-	figures = qlog_trace_buffer_figures();
-	listed = qlog_archive_list(&list, &err) == QC_OK;
-	qlog_row_add(&row, Int64GetDatum((int64) figures.events));
+	inventory = qlog_archive_inventory(&figures);
+	for (uint32 i = 0; i < inventory->nfiles; i++)
+		bytes += qc_past_file_size(&inventory->files[i]);
+	qlog_row_add(&row, Int64GetDatum((int64) figures.rows));
 	qlog_row_add(&row, Int64GetDatum((int64) figures.dropped));
-	qlog_row_add(&row, Int64GetDatum((int64) figures.buffered));
-	qlog_row_add_if(&row, listed, Int64GetDatum(list.n));
-	qlog_row_add_if(&row, listed, Int64GetDatum((int64) list.bytes));
+	qlog_row_add(&row, Int64GetDatum((int64) (figures.head - figures.tail)));
+	qlog_row_add(&row, Int64GetDatum(inventory->nfiles));
+	qlog_row_add(&row, Int64GetDatum((int64) bytes));
 	qlog_row_put(fcinfo, &row);
 	return (Datum) 0;
 }

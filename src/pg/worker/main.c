@@ -10,6 +10,7 @@
 
 #include "core/base/release.h"
 #include "pg/worker/checkpoint.h"
+#include "pg/worker/monitor.h"
 
 PGDLLEXPORT void qlog_checkpointer_main(Datum arg);
 PGDLLEXPORT void qlog_duties_main(Datum arg);
@@ -45,6 +46,7 @@ qlog_checkpointer_main(Datum arg)
 	{
 		qlog_duties_run(steps);
 		qlog_checkpointer_end(&qlog_shared->workers[QLOG_WORKER_CHECKPOINTER]);
+		qlog_monitor_end();
 	}
 	proc_exit(1);
 }

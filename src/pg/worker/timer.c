@@ -15,13 +15,14 @@
 
 #include "utils/memutils.h"
 
+#include "pg/base/args.h"
 #include "pg/base/ceiling.h"
 #include "pg/base/report.h"
 #include "pg/log/append.h"
 #include "pg/base/times.h"
 #include "pg/xact/put_back.h"
 #include "pg/log/heartbeat.h"
-#include "pg/trace/capture.h"
+#include "pg/capture/flights.h"
 #include "pg/worker/duty.h"
 
 #include "core/delivery/delay.h"
@@ -44,12 +45,10 @@ static int64 review_at;			/* of the groups that lack memory, on the monotonic cl
 typedef struct Expired
 {
 	uint64		ids[EXPIRED_MAX];
-	bool		traced[EXPIRED_MAX];	/* the lease is released, and its queue is traced */
 	uint32		n;
 	uint32		from;			/* the first one of the next entry */
 	uint32		to;				/* ... and the one behind its last */
 	uint64		shrunk;			/* the large lease that was cut down to one slice last */
-	int64		shrunk_at;		/* when that began */
 } Expired;
 
 /* Is the lease still expired? It may have been answered or renewed since its timer fired. */
@@ -95,12 +94,11 @@ timer_encode_releases(void *context, QcWriter *w)
 			.reason = QC_RELEASE_EXPIRED};
 		QcLease    *lease = qc_lease_by_id(qlog_state, expired->ids[i]);
 
-		expired->traced[i] = false;
 		if (!timer_has_expired(lease, now))
 			continue;
 		if (lease->nflights > QC_SLICE_RUNS && lease->id != expired->shrunk)
 			break;
-		expired->traced[i] = QC_AT(qlog_state, QcQueue, lease->queue)->options.value[QC_OPT_TRACE_EVERY] != 0;
+		qlog_capture_release(lease, QC_RELEASE_EXPIRED);
 		release.messages = lease->nflights;
 		release.batch = lease->nflights > 1 || qc_lease_expiring(lease);
 		messages += lease->nflights;
@@ -109,21 +107,6 @@ timer_encode_releases(void *context, QcWriter *w)
 		n++;
 	}
 	return n;
-}
-
-/* Trace the releases of the entry that was logged at this time. No lock is held. */
-static void
-timer_trace_releases(const Expired *expired, int64 at)
-{
-	for (uint32 i = expired->from; i < expired->to; i++)
-	{
-		QcTraceEvent event = {.kind = QC_TRACE_LEASE_EXPIRED, .lease = expired->ids[i], .at = at};
-
-		if (event.lease == expired->shrunk)
-			event.at = expired->shrunk_at;
-		if (expired->traced[i])
-			qlog_trace_answer(event);
-	}
 }
 
 /*
@@ -144,14 +127,12 @@ timer_release_expired(QlogWorker *worker, Expired *expired)
 		qlog_heartbeat_duty();
 		if (qlog_try_log_small(&entry, &err) != QC_OK)
 			break;
-		if (entry.seq != 0)
-			timer_trace_releases(expired, entry.created_at);
+		qlog_capture_publish();
 		if (expired->to == expired->from)
 		{
 			QlogPutBack slices = {.effect = {.lease = expired->ids[expired->to], .reason = QC_RELEASE_EXPIRED, .batch = 1},
 				.choose = timer_choose_slice};
 
-			expired->shrunk_at = qlog_now();
 			expired->shrunk = slices.effect.lease;
 			if (qlog_put_back(&slices, &err) != QC_OK)
 				break;

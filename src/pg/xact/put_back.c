@@ -7,6 +7,7 @@
 #include "miscadmin.h"
 
 #include "pg/base/stop.h"
+#include "pg/capture/flights.h"
 #include "pg/log/append.h"
 #include "pg/shared/prefault.h"
 
@@ -39,6 +40,7 @@ put_back_encode(QlogPutBack *work, QcSmallPlan *small)
 
 	if (n == 0)
 		return false;
+	qlog_capture_put_back(lease, work->effect.reason, items, n);
 	qc_effect_put(&w, QC_EFFECT_PUT_BACK, &work->effect, n);
 	for (uint32 i = 0; i < n; i++)
 	{
@@ -74,6 +76,7 @@ qlog_put_back(QlogPutBack *work, QcError *err)
 		}
 		if (qlog_append_end(&small.plan) == 0)
 			return QC_OK;
+		qlog_capture_publish();
 		QLOG_STOP("put-back-between-slices");
 		qlog_yield_state();
 	}

@@ -9,6 +9,7 @@
 #include "utils/memutils.h"
 
 #include "pg/base/times.h"
+#include "pg/capture/capture.h"
 #include "pg/shared/shmem.h"
 #include "pg/xact/stage_answer.h"
 #include "pg/xact/stage_int.h"
@@ -363,7 +364,10 @@ qlog_stage_revise_rejects(void)
 		const QlogDone *done = &qlog_stage.done[i];
 
 		if (done->letter != 0 && qlog_stage_overrides_reject(done, qlog_stage.nfinishes))
+			{
 			qlog_stage_edit(done->letter - 1)->superseded = true;
+			qlog_capture_retract(done->lease, done->partition, done->first);
+		}
 		else
 			qlog_stage.done[kept++] = *done;
 	}

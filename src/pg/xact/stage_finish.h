@@ -21,6 +21,7 @@ typedef struct QlogFinish
 	uint8		id[QC_ID_SIZE];
 	uint64		partition;		/* or delay side queue; 0 for a push of this transaction */
 	uint64		position;
+	uint64		dedup;			/* see qc_past_dedup */
 	int64		due;			/* microseconds since the Unix epoch, or QLOG_DELETE */
 	uint32		group;			/* id, or QLOG_ALL_GROUPS */
 	uint32		previous;		/* index + 1 of the previous request with this key */
@@ -32,7 +33,8 @@ typedef struct QlogFinish
 	bool		unlocked:1;		/* the memory had no room for a lock (pg/change/cancel_overflow.h) */
 	bool		keeps_id:1;		/* a group has finished the message, so a delete frees no dedup id */
 	bool		dies:1;			/* a delete that leaves a dead letter (pg/change/finish_dead.h) */
-	bool		traced;
+	bool		is_ack:1;		/* a delete that the history shows as an ack, as in pgmq */
+	bool		is_replaced:1;	/* a delete for a push that replaces the message */
 	bool		withdraws;		/* the message is finished and not locked; only its dedup id is
 								 * freed */
 	bool		whole;			/* with the earlier requests, all these groups are treated alike */

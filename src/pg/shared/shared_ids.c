@@ -5,7 +5,7 @@
  * Consecutive positions take consecutive slots. Nobody waits for a slot that is being written: another
  * writer leaves its message out, and a reader finds nothing.
  */
-#include "pg/answer/shared_ids.h"
+#include "pg/shared/shared_ids.h"
 
 #include "port/atomics.h"
 
@@ -62,19 +62,15 @@ qlog_shared_ids_note(const QlogLeasedId *messages, uint32 n)
 }
 
 bool
-qlog_shared_ids_find(uint64 partition, uint64 position, uint8 id[QC_ID_SIZE])
+qlog_shared_ids_find(uint64 partition, uint64 position, QlogLeasedId *message)
 {
 	Slot	   *slot = shared_ids_slot(partition, position);
 	uint64		version = pg_atomic_read_u64(&slot->version);
-	QlogLeasedId message;
 
 	pg_read_barrier();
-	message = slot->message;
+	*message = slot->message;
 	pg_read_barrier();
 	if (version % 2 != 0 || pg_atomic_read_u64(&slot->version) != version)
 		return false;
-	if (message.partition != partition || message.position != position)
-		return false;
-	memcpy(id, message.id, QC_ID_SIZE);
-	return true;
+	return message->partition == partition && message->position == position;
 }

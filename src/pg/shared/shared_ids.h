@@ -9,20 +9,32 @@
  * another message: partition ids are unique among all databases, a pop reads only committed messages,
  * and only a start can cut the logs, which precedes every pop. Whether a lease holds the place is for the state to say.
  */
-#ifndef QLOG_ANSWER_SHARED_IDS_H
-#define QLOG_ANSWER_SHARED_IDS_H
+#ifndef QLOG_SHARED_SHARED_IDS_H
+#define QLOG_SHARED_SHARED_IDS_H
 
 #include "postgres.h"
 
-#include "core/format/frame.h"
+#include "core/past/row.h"
 
-/* The place and the id of a leased message. */
+/* The place and the id of a leased message, and what else its history needs. */
 typedef struct QlogLeasedId
 {
 	uint64		partition;
 	uint64		position;
 	uint8		id[QC_ID_SIZE];
+	uint64		dedup;			/* see qc_past_dedup */
+	uint32		earlier_attempts;	/* that its frame counts */
 } QlogLeasedId;
+
+static inline QlogLeasedId
+qlog_leased_id(uint64 partition, uint64 position, const QcMessage *message)
+{
+	QlogLeasedId leased = {.partition = partition, .position = position, .dedup = qc_past_dedup(message),
+	.earlier_attempts = (uint32) qc_message_attempts(message, 0)};
+
+	memcpy(leased.id, message->id, QC_ID_SIZE);
+	return leased;
+}
 
 extern Size qlog_shared_ids_size(void);
 extern void qlog_shared_ids_init(void *block, bool fresh);
@@ -31,6 +43,6 @@ extern void qlog_shared_ids_init(void *block, bool fresh);
 extern void qlog_shared_ids_note(const QlogLeasedId *messages, uint32 n);
 
 /* Find the id of the message in a place. Returns false if it is not known. */
-extern bool qlog_shared_ids_find(uint64 partition, uint64 position, uint8 id[QC_ID_SIZE]);
+extern bool qlog_shared_ids_find(uint64 partition, uint64 position, QlogLeasedId *message);
 
-#endif							/* QLOG_ANSWER_SHARED_IDS_H */
+#endif							/* QLOG_SHARED_SHARED_IDS_H */

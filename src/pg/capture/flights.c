@@ -1,0 +1,210 @@
+/*
+ * flights.c
+ *		Making events of the flights that leave a lease (flights.h).
+ */
+#include "pg/capture/flights.h"
+
+#include "pg/shared/consumers.h"
+#include "pg/shared/shmem.h"
+
+#include "core/delivery/lease.h"
+#include "core/state/range.h"
+
+/* The flights that leave one lease. */
+typedef struct Leaving
+{
+	const QcLease *lease;
+	QlogEvent	event;
+	bool		has_begun;		/* the event is the one that has begun last, or its queue has no use for it */
+	bool		is_wanted;
+} Leaving;
+
+/* A late answer takes its messages into a lease of its own. That is no delivery, and has no time of a pop. */
+QlogEvent
+qlog_event_in_state(QcPastKind kind, const QcGroup *group, const QcLease *lease)
+{
+	const QlogConsumer *consumer = lease == NULL ? NULL : qlog_consumer_find(lease->consumer);
+	QlogEvent	event = {.kind = kind, .queue = qlog_recording_in_state(QC_AT(qlog_state, QcQueue, group->queue))};
+
+	qc_assert_locked(qlog_state);
+	event.group = qlog_event_str(qc_name_at(qlog_state, group->name), group->name_len);
+	if (lease != NULL)
+		event.lease = lease->id;
+	if (lease != NULL && !lease->is_heir)
+		event.popped_at = lease->leased_at;
+	if (consumer != NULL)
+	{
+		event.role = consumer->role;
+		event.worker = qlog_event_str(consumer->application, (uint16) strlen(consumer->application));
+	}
+	return event;
+}
+
+QlogEvent
+qlog_event_of_lease(const QcLease *lease, uint8 names[QLOG_EVENT_NAMES])
+{
+	QlogEvent	event = qlog_event_in_state(QC_PAST_ACKED, QC_AT(qlog_state, QcGroup, lease->group), lease);
+
+	event.group.bytes = memcpy(names, event.group.bytes, event.group.len);
+	if (event.worker.bytes != NULL)
+		event.worker.bytes = memcpy(names + event.group.len, event.worker.bytes, event.worker.len);
+	return event;
+}
+
+QcStr
+qlog_event_partition(const QcPartition *partition)
+{
+	qc_assert_locked(qlog_state);
+	return partition == NULL ? (QcStr) {0} : qlog_event_str(qc_name_at(qlog_state, partition->name), partition->name_len);
+}
+
+void
+qlog_capture_place(uint64 partition, QcStr name, uint64 position, uint32 attempt)
+{
+	QlogLeasedId known;
+
+	if (qlog_shared_ids_find(partition, position, &known))
+		qlog_capture_leased(&known, name, attempt);
+	else
+		qlog_capture_job(&(QlogEventJob) {.partition = partition, .position = position, .attempt = attempt, .name = name});
+}
+
+void
+qlog_capture_removal_in(QcPastKind kind, uint64 queue_id, QcStr group, uint64 jobs)
+{
+	QlogRecording recording = {0};
+	const QcQueue *queue;
+
+	qlog_lock_state_shared();
+	if ((queue = qc_queue_by_id(qlog_state, queue_id)) != NULL)
+		recording = qlog_recording_in_state(queue);
+	qlog_unlock_state();
+	qlog_capture_removal(kind, recording, group, jobs);
+}
+
+static Leaving
+flights_leaving(const QcLease *lease, QcPastKind kind)
+{
+	return (Leaving) {.lease = lease, .event = qlog_event_in_state(kind, QC_AT(qlog_state, QcGroup, lease->group), lease)};
+}
+
+/* Record one flight. If a push has replaced its message during the lease, the job ends now. */
+static void
+flights_capture(Leaving *leaving, const QcFlight *flight, bool is_listed)
+{
+	const QcPartition *partition = QC_AT(qlog_state, QcPartition, QC_AT(qlog_state, QcCursor, flight->cursor)->partition);
+	QlogEvent	replaced;
+
+	if (!leaving->has_begun || leaving->event.is_only_traced == is_listed)
+	{
+		leaving->event.is_only_traced = !is_listed;
+		leaving->is_wanted = qlog_capture_begin(&leaving->event);
+		leaving->has_begun = true;
+	}
+	if (leaving->is_wanted)
+		qlog_capture_place(partition->id, qlog_event_partition(partition), flight->position, flight->attempt);
+	if (!qc_range_undone(qlog_state, partition, flight->position))
+		return;
+
+	replaced = qlog_event_in_state(QC_PAST_REPLACED, QC_AT(qlog_state, QcGroup, leaving->lease->group), NULL);
+	if (qlog_capture_begin(&replaced))
+		qlog_capture_place(partition->id, qlog_event_partition(partition), flight->position, flight->attempt);
+	leaving->has_begun = false;
+}
+
+static const QcFlight *
+flights_next(const QcFlight *flight)
+{
+	return QC_AT(qlog_state, QcFlight, flight->of_lease.next);
+}
+
+/* Record the flights of a range that the lease holds. They mostly follow each other in its list, which saves a search. */
+static void
+flights_capture_range(Leaving *leaving, const QcPartition *partition, uint64 first, uint32 count, bool is_listed)
+{
+	const QcFlight *next = NULL;
+
+	for (uint64 position = first; position - first < count; position++)
+	{
+		const QcFlight *flight = next != NULL && next->position == position ? next : qc_lease_flight(qlog_state, leaving->lease, partition, position);
+
+		if (flight == NULL)
+			continue;
+		flights_capture(leaving, flight, is_listed);
+		next = flights_next(flight);
+		if (next != NULL && next->cursor != flight->cursor)
+			next = NULL;
+	}
+}
+
+/* Begin the end of a lease. Returns false if nothing is to be recorded. */
+static bool
+flights_begin_release(Leaving *leaving, const QcLease *lease, uint8 reason)
+{
+	QcPastKind	kind = QC_PAST_ROLLED_BACK_IN_CONFLICT;
+
+	if (reason == QC_RELEASE_EXPIRED)
+		kind = QC_PAST_LEASE_EXPIRED;
+	else if (reason == QC_RELEASE_ABORT || reason == QC_RELEASE_BROKEN)
+		kind = QC_PAST_ROLLED_BACK;
+	else if (reason == QC_RELEASE_NACKED)
+		kind = QC_PAST_FAILED;
+	else if (reason == QC_RELEASE_HANDED_BACK)
+		kind = QC_PAST_POSTPONED;
+	*leaving = flights_leaving(lease, kind);
+	return qlog_records_anything(leaving->event.queue) && !lease->is_heir;
+}
+
+void
+qlog_capture_release(const QcLease *lease, uint8 reason)
+{
+	Leaving		leaving;
+
+	if (!flights_begin_release(&leaving, lease, reason))
+		return;
+	for (const QcFlight *flight = QC_AT(qlog_state, QcFlight, lease->flights.head); flight != NULL; flight = flights_next(flight))
+		flights_capture(&leaving, flight, true);
+}
+
+void
+qlog_capture_put_back(const QcLease *lease, uint8 reason, const QcPutBackItem *items, uint32 n)
+{
+	bool		only_follow = reason == QC_RELEASE_NACKED || reason == QC_RELEASE_HANDED_BACK;
+	Leaving		leaving;
+
+	if (!flights_begin_release(&leaving, lease, reason))
+		return;
+	for (const QcPutBackItem *item = items; item < items + n; item++)
+	{
+		const QcPartition *partition = qc_resident_by_id(qlog_state, item->partition);
+
+		if (partition != NULL)
+			flights_capture_range(&leaving, partition, item->first, item->count, !only_follow);
+	}
+}
+
+void
+qlog_capture_nack(const QcLease *lease, QcPastKind kind, bool is_listed, QcStr reason, const QcAckItem *ranges, uint32 n)
+{
+	Leaving		leaving = flights_leaving(lease, kind);
+
+	leaving.event.text = reason;
+	for (const QcAckItem *range = ranges; range < ranges + n && qlog_records_anything(leaving.event.queue); range++)
+	{
+		const QcPartition *partition = qc_resident_by_id(qlog_state, range->partition);
+		const QcFlight *first;
+
+		if (partition == NULL)
+			continue;
+		if (!qc_partition_ordered(qlog_state, partition))
+		{
+			flights_capture_range(&leaving, partition, range->first, range->count, is_listed);
+			continue;
+		}
+
+		/* The first range of an ordered partition stands for all later ones. */
+		first = range > ranges && range[-1].partition == range->partition ? NULL : qc_lease_flight(qlog_state, lease, partition, range->first);
+		for (const QcFlight *flight = first; flight != NULL && flight->cursor == first->cursor; flight = flights_next(flight))
+			flights_capture(&leaving, flight, is_listed && flight == first);
+	}
+}

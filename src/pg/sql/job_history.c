@@ -1,0 +1,235 @@
+/*
+ * job_history.c
+ *		queue_history and queue_history_gaps.
+ */
+#include "postgres.h"
+
+#include "catalog/pg_type_d.h"
+#include "utils/array.h"
+#include "utils/uuid.h"
+
+#include "pg/answer/dead_letter.h"
+#include "pg/past/columns.h"
+#include "pg/past/search.h"
+
+#include "core/format/number.h"
+
+/* Arguments. */
+enum
+{
+	ARG_QUEUE,
+	ARG_MESSAGE_ID,
+	ARG_DEDUP_ID,
+	ARG_PARTITION,
+	ARG_SINCE,
+	ARG_UNTIL,
+	ARG_OUTCOMES,
+	ARG_BATCH,
+	ARG_GAPS_SINCE = 1,
+	ARG_GAPS_UNTIL
+};
+
+#define OUTCOME_WORD(NAME, name) " \"" name "\""
+
+PG_FUNCTION_INFO_V1(queue_history);
+PG_FUNCTION_INFO_V1(queue_history_gaps);
+
+/* One call of either function. */
+typedef struct HistoryCall
+{
+	QlogPastCall call;
+	bool		needs_texts;
+	uint64		nrows;
+	int64		oldest;			/* of these */
+} HistoryCall;
+
+/* Return the kinds of rows that have the outcome of this name. */
+static uint32
+history_kinds_of(const char *name)
+{
+	uint32		kinds = 0;
+
+	for (QcPastKind kind = 0; kind < QC_PAST_KINDS; kind++)
+	{
+		if (qc_past_outcome(kind) != QC_OUTCOME_NONE && strcmp(qc_outcome_name(qc_past_outcome(kind)), name) == 0)
+			kinds |= QC_PAST_BIT(kind);
+	}
+	if (kinds == 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("invalid value for argument \"outcomes\""),
+				 errdetail("There is no outcome \"%s\".", name),
+				 errhint("Choose among these:%s.", QC_OUTCOME_LIST(OUTCOME_WORD))));
+	return kinds;
+}
+
+static uint32
+history_kinds_argument(NullableDatum outcomes)
+{
+	uint32		kinds = 0;
+	Datum	   *names;
+	int			n;
+
+	if (outcomes.isnull)
+		return PG_UINT32_MAX;
+	deconstruct_array(DatumGetArrayTypeP(outcomes.value), TEXTOID, -1, false, TYPALIGN_INT, &names, NULL, &n);
+	for (int i = 0; i < n; i++)
+		kinds |= history_kinds_of(TextDatumGetCString(names[i]));
+	return kinds;
+}
+
+static uint64
+history_dedup_argument(const text *dedup_id)
+{
+	if (VARSIZE_ANY_EXHDR(dedup_id) == 0 || VARSIZE_ANY_EXHDR(dedup_id) > PG_UINT16_MAX)
+		qlog_arg_invalid("dedup_id", "No message has a dedup id that is empty or so long.");
+	return qc_past_dedup(&(QcMessage) {.dedup_id = (const uint8 *) VARDATA_ANY(dedup_id), .dedup_len = (uint16) VARSIZE_ANY_EXHDR(dedup_id)});
+}
+
+static bool
+history_is_shown(void *context, const QcPastRow *row)
+{
+	HistoryCall *history = context;
+	const QlogPastQueue *queue = qlog_past_queue(&history->call.scope, row->queue);
+
+	return queue->is_shown && (queue->shows_texts || !history->needs_texts);
+}
+
+/* Begin a query with the conditions that both functions have. */
+static QlogPastQuery
+history_begin_query(HistoryCall *history, NullableDatum since, NullableDatum until)
+{
+	return (QlogPastQuery)
+	{
+		.queue = history->call.scope.only == NULL ? 0 : history->call.scope.only->past_id, .accepts = history_is_shown, .context = history,
+			.since = qlog_past_time_argument(since, PG_INT64_MIN), .until = qlog_past_time_argument(until, PG_INT64_MAX)
+	};
+}
+
+/* Return the time in an id, or 0. An imported id need not have one. */
+static int64
+history_time_in(const uint8 *id)
+{
+	return id[6] >> 4 == 7 || qc_id_is_numbered(id) ? qc_id_micros(id) : 0;
+}
+
+/* QcPastVisitor: return a row of queue_history. The reason that the server gives for a death quotes nothing. */
+static void
+history_put_event(void *context, const QcPastRow *event)
+{
+	HistoryCall *history = context;
+	const QlogPastQueue *queue = qlog_past_queue(&history->call.scope, event->queue);
+	QlogRow		row = qlog_past_begin_row(&history->call);
+
+	if (history->nrows++ == 0)
+		history->oldest = event->at;
+	qlog_row_add(&row, queue->name);
+	qlog_row_add(&row, PointerGetDatum(event->id));
+	qlog_past_add_text(&row, true, event->partition);
+	qlog_past_add_text(&row, true, event->group);
+	qlog_row_add_if(&row, event->attempt != 0, Int32GetDatum((int32) event->attempt));
+	qlog_past_add_time(&row, history_time_in(event->id));
+	qlog_past_add_time(&row, event->popped_at);
+	qlog_past_add_time(&row, event->at);
+	qlog_past_add_text(&row, true, event->worker);
+	qlog_row_add_if(&row, event->role != InvalidOid, ObjectIdGetDatum(event->role));
+	qlog_row_add(&row, CStringGetTextDatum(qc_outcome_name(qc_past_outcome(event->kind))));
+	qlog_past_add_text(&row, queue->shows_texts, event->cause != 0 ? qlog_dead_reason(event->cause) : event->text);
+	qlog_row_add(&row, BoolGetDatum((event->flags & QC_PAST_HAD_TEXT) && event->text.bytes == NULL));
+	qlog_past_end_row(&history->call, &row);
+}
+
+/*
+ * Return the time from which a gap could hide a wanted row. A job has none before its push, and a call that gives
+ * no time asks for what the history keeps.
+ */
+static int64
+history_concerned_since(const HistoryCall *history, const QlogPastQuery *query, bool has_since, int64 horizon)
+{
+	if (query->limit != 0 && history->nrows == query->limit)
+		return history->oldest;
+	if (query->id != NULL)
+		return Max(query->since, history_time_in(query->id));
+	return has_since ? query->since : horizon;
+}
+
+Datum
+queue_history(PG_FUNCTION_ARGS)
+{
+	HistoryCall history = {.call = qlog_past_call(fcinfo, !PG_ARGISNULL(ARG_DEDUP_ID)), .needs_texts = !PG_ARGISNULL(ARG_DEDUP_ID)};
+	QlogPastQuery query = history_begin_query(&history, fcinfo->args[ARG_SINCE], fcinfo->args[ARG_UNTIL]);
+	QlogPastSnapshot snapshot;
+
+	query.flags = QC_PAST_LISTED;
+	query.kinds = history_kinds_argument(fcinfo->args[ARG_OUTCOMES]);
+	if (!PG_ARGISNULL(ARG_MESSAGE_ID))
+		query.id = PG_GETARG_UUID_P(ARG_MESSAGE_ID)->data;
+	if (!PG_ARGISNULL(ARG_DEDUP_ID))
+		query.dedup = history_dedup_argument(PG_GETARG_TEXT_PP(ARG_DEDUP_ID));
+	if (!PG_ARGISNULL(ARG_PARTITION))
+	{
+		QlogName	partition = qlog_partition_name(PG_GETARG_DATUM(ARG_PARTITION));
+
+		query.partition = qlog_event_str(partition.text, partition.len);
+	}
+	if (!PG_ARGISNULL(ARG_BATCH) && PG_GETARG_INT32(ARG_BATCH) < 1)
+		qlog_arg_invalid("batch", "It must be at least 1.");
+	query.limit = PG_ARGISNULL(ARG_BATCH) ? 0 : (uint64) PG_GETARG_INT32(ARG_BATCH);
+	if (query.kinds == 0)
+		return (Datum) 0;
+	snapshot = qlog_past_snapshot();
+	qlog_past_search(&snapshot, &query, history_put_event);
+	qlog_past_warn_of_gaps(&history.call.scope, &snapshot, history_concerned_since(&history, &query, !PG_ARGISNULL(ARG_SINCE), snapshot.horizon),
+						   query.until, query.kinds);
+	return (Datum) 0;
+}
+
+/* ---- gaps ---- */
+
+/* QlogGapVisitor: return a period that lacks rows or totals. */
+static bool
+history_put_gap(void *context, const QcPastGap *gap, const QlogPastQueue *queue)
+{
+	QlogRow		row = qlog_past_begin_row(context);
+
+	qlog_row_add_if(&row, queue != NULL, queue == NULL ? (Datum) 0 : queue->name);
+	qlog_past_add_time(&row, gap->since);
+	qlog_past_add_time(&row, gap->until);
+	qlog_row_add(&row, CStringGetTextDatum(qc_gap_cause_name(gap->cause)));
+	qlog_row_add_if(&row, false, (Datum) 0);
+	qlog_row_add_if(&row, false, (Datum) 0);
+	qlog_past_end_row(context, &row);
+	return false;
+}
+
+/* QcPastVisitor: return a removal of jobs that have got no rows. */
+static void
+history_put_removal(void *context, const QcPastRow *removal)
+{
+	HistoryCall *history = context;
+	const QlogPastQueue *queue = qlog_past_queue(&history->call.scope, removal->queue);
+	QlogRow		row = qlog_past_begin_row(&history->call);
+
+	qlog_row_add(&row, queue->name);
+	qlog_past_add_time(&row, removal->at);
+	qlog_past_add_time(&row, removal->at);
+	qlog_row_add(&row, CStringGetTextDatum(qc_past_kind_name(removal->kind)));
+	qlog_past_add_text(&row, true, removal->group);
+	qlog_row_add_if(&row, removal->removed > 0, Int64GetDatum((int64) removal->removed));
+	qlog_past_end_row(&history->call, &row);
+}
+
+/* Damage shows only when a file is read, so the search reads all files of the period before the gaps are listed. */
+Datum
+queue_history_gaps(PG_FUNCTION_ARGS)
+{
+	HistoryCall history = {.call = qlog_past_call(fcinfo, false)};
+	QlogPastQuery query = history_begin_query(&history, fcinfo->args[ARG_GAPS_SINCE], fcinfo->args[ARG_GAPS_UNTIL]);
+	QlogPastSnapshot snapshot = qlog_past_snapshot();
+
+	query.kinds = QC_PAST_REMOVALS;
+	query.checks_files = true;
+	qlog_past_search(&snapshot, &query, history_put_removal);
+	qlog_past_visit_gaps(&history.call.scope, &snapshot, query.since, query.until, history_put_gap, &history.call);
+	return (Datum) 0;
+}
