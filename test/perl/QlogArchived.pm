@@ -107,6 +107,8 @@ sub node
 	$ENV{PGUSER} = 'postgres';    ## no critic (RequireLocalizedPunctuationVars)
 	system_or_bail('cp', '-r', "$self->{dir}/$cluster/data", $node->data_dir);
 	system_or_bail('chmod', '-R', 'go=', $node->data_dir);
+	# This is a step of the upgrade to 4.0.
+	system_or_bail('sed', '-i', 's/^qlog.trace_retention/qlog.history_retention/', $node->data_dir . '/postgresql.conf');
 	$node->append_conf('postgresql.conf',
 		join "\n", 'port = ' . $node->port, "unix_socket_directories = '" . $node->host . "'", 'fsync = off',
 		"qlog.retention_naptime = '1d'", 'qlog.max_handler_workers = 0', @conf);
@@ -141,6 +143,7 @@ sub differences
 	my @expected = $self->_in_force(split /\n/, slurp_file("$self->{dir}/$cluster/$step.out"));
 
 	local $ENV{PGCLIENTENCODING} = 'UTF8';
+	$node->wait_until(sub { !-d $node->qlog_dir . '/traces' }, 'the conversion of the traces') if $node->sql('select pg_is_in_recovery()') eq 'f';
 	foreach my $db ($self->databases($cluster))
 	{
 		my ($failed, $out, $err) = $node->psql($db, "\\i $self->{dir}/$step.sql");

@@ -464,7 +464,7 @@ write_copy(SimWorld *copy, const char *path, const uint8_t *bytes, uint64_t len)
 static void
 copy_frame(SimWorld *w, SimWorld *copy)
 {
-	static const char *const directories[] = {"qlog", "store", "traces", "replication", "snapshots"};
+	static const char *const directories[] = {"qlog", "store", "replication", "snapshots"};
 	static const char *const files[] = {"IDENTITY", "qlog/LANES", "qlog/SHARDS"};
 	const QcIo *io = sim_disk_io(copy->disk);
 	uint64_t	size;

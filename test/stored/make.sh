@@ -114,7 +114,7 @@ init_primary() {
       'autovacuum = off' 'checkpoint_timeout = 1d' 'min_wal_size = 2MB' 'wal_recycle = off' 'qlog.state_memory = 32MB' \
       'qlog.index_memory = 8MB' 'qlog.dedup_memory = 4MB' 'qlog.segment_size = 1MB' 'qlog.preallocate = 0' \
       'qlog.disk_high_pct = 100' 'qlog.disk_reserve = 0'
-    is_first || echo 'qlog.trace_retention = 366d'
+    if is_before 4.0; then is_first || echo 'qlog.trace_retention = 366d'; else echo 'qlog.history_retention = 366d'; fi
     is_1_0 || echo 'qlog.dedup_memory = 64kB'
     is_before 1.5 || echo 'qlog.max_handler_workers = 0'
     [ "$layout" != shared ] || echo 'qlog.shards = 3'

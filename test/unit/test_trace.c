@@ -1,6 +1,6 @@
 /*
  * test_trace.c
- *		Trace context in headers; events and blocks: their bytes, their filter, and every flipped byte.
+ *		Trace context in headers; the bytes of a stored event.
  */
 #include "core/format/trace.h"
 #include "unit.h"
@@ -9,10 +9,6 @@
 
 #define IDS		"4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7"
 #define PARENT	"\"00-" IDS "-01\""
-
-static uint8_t raw[2 * QC_TRACE_RAW_MAX];
-static uint8_t packed[QC_TRACE_BLOCK_MAX];
-static uint8_t unpacked[QC_TRACE_RAW_MAX];
 
 /* Parse a copy of exactly this length, so that a sanitizer sees any read beyond it. */
 static bool
@@ -59,7 +55,6 @@ test_event_bytes(void)
 		[53] = 9,[57] = 10,[73] = 11,[89] = 12,[97] = 1,[99] = 'g'};
 	QcTraceEvent event;
 	QcReader	r;
-	QcWriter	w;
 
 	for (size_t len = 0; len <= sizeof(expected); len++)
 	{
@@ -69,64 +64,6 @@ test_event_bytes(void)
 	CHECK(event.kind == QC_TRACE_DELIVERED && event.at == 1 && event.queue == 2 && event.lease == 3);
 	CHECK(event.partition == 4 && event.position == 5 && event.count == 6 && event.attempt == 7);
 	CHECK(event.role == 8 && event.pid == 9 && event.message_id[0] == 10 && event.group_name.len == 1);
-	qc_writer_init(&w, raw, sizeof(raw));
-	qc_trace_put(&w, &event);
-	CHECK_BYTES(raw, w.len, expected, sizeof(expected));
-}
-
-static QcTraceEvent
-numbered_event(uint32_t i)
-{
-	QcTraceEvent event = {.kind = QC_TRACE_PUSHED, .at = 1000 - (int64_t) i, .queue = 1};
-
-	qc_store_u32(event.message_id, i);
-	qc_store_u32(event.context.trace_id + 4, i);
-	return event;
-}
-
-/* The smallest events make the largest filter. The last one is cut by the end of the block. */
-static void
-test_block(void)
-{
-	const uint8_t *filter = packed + QC_TRACE_HEADER_SIZE;
-	size_t		len = QC_TRACE_RAW_MAX;
-	uint32_t	matches[2] = {0};
-	QcTraceBlock block;
-	QcWriter	w;
-	size_t		size;
-	uint32_t	n;
-
-	qc_writer_init(&w, raw, sizeof(raw));
-	for (uint32_t i = 0; w.len < len; i++)
-	{
-		QcTraceEvent event = numbered_event(i);
-
-		qc_trace_put(&w, &event);
-	}
-	size = qc_trace_block_put(packed, raw, &len, &n);
-	CHECK(n == 612 && len == 612 * 107 && size < len / 4);
-	CHECK_U64(qc_trace_block_get(packed, &block, NULL), QC_OK);
-	CHECK(block.oldest == 1000 - 611 && block.newest == 1000);
-	CHECK_U64(qc_trace_block_unpack(&block, filter + block.filter_len, unpacked, NULL), QC_OK);
-	CHECK_BYTES(unpacked, block.raw_len, raw, len);
-	for (uint32_t i = 0; i < 100000; i++)
-	{
-		QcTraceEvent event = numbered_event(i);
-
-		matches[i < n] += qc_trace_filter_has(filter, block.filter_len, qc_trace_key(event.message_id));
-	}
-	CHECK(matches[true] == n && matches[false] < 200);
-	for (size_t at = 0; at < size; at++)
-	{
-		QcTraceBlock other;
-
-		packed[at] ^= 4;
-		if (at < QC_TRACE_HEADER_SIZE)
-			CHECK_U64(qc_trace_block_get(packed, &other, NULL), QC_DAMAGED);
-		else if (at >= size - block.body_len)
-			CHECK_U64(qc_trace_block_unpack(&block, filter + block.filter_len, unpacked, NULL), QC_DAMAGED);
-		packed[at] ^= 4;
-	}
 }
 
 int
@@ -134,6 +71,5 @@ main(void)
 {
 	UNIT_RUN(test_context);
 	UNIT_RUN(test_event_bytes);
-	UNIT_RUN(test_block);
 	return unit_end();
 }

@@ -1,10 +1,9 @@
 /*
  * trace.c
- *		Encoding and decoding trace events and their blocks, and finding the context in headers.
+ *		Decoding the trace files of older releases, and finding the context in headers.
  */
 #include "core/format/trace.h"
 
-#include <assert.h>
 #include <xxhash.h>
 
 #include "core/base/assertion.h"
@@ -14,28 +13,11 @@
 #define VERSION			1
 #define CHECKED_BYTES	(QC_TRACE_HEADER_SIZE - 8)
 
-/* With four bytes for each event and its two keys, one test in a thousand is falsely positive. */
-#define FILTER_BYTES	4
-#define FILTER_PROBES	6
-
 /* The places in "00-<trace id>-<span id>-01". */
 #define PARENT_TRACE	3
 #define PARENT_SPAN		36
 #define PARENT_FLAGS	53
 #define PARENT_LEN		55
-
-static const char *const kind_names[] = {
-#define KIND_NAME(NAME, name) name,
-	QC_TRACE_KIND_LIST(KIND_NAME)
-#undef KIND_NAME
-};
-
-const char *
-qc_trace_kind_name(QcTraceKind kind)
-{
-	assert(kind < QC_TRACE_KINDS);
-	return kind_names[kind];
-}
 
 bool
 qc_trace_id_empty(const uint8_t *id, size_t len)
@@ -108,31 +90,6 @@ qc_trace_context(const uint8_t *headers, size_t len)
 	return context;
 }
 
-void
-qc_trace_put(QcWriter *w, const QcTraceEvent *event)
-{
-	const QcStr *strings[] = {&event->group_name, &event->partition_name, &event->application,
-		&event->client, &event->detail};
-
-	qc_assert(event->kind < QC_TRACE_KINDS);
-	qc_assert(!qc_trace_is_answer(event->kind) || event->lease != 0);
-	qc_put_u8(w, (uint8_t) event->kind);
-	qc_put_u64(w, (uint64_t) event->at);
-	qc_put_u64(w, event->queue);
-	qc_put_u64(w, event->lease);
-	qc_put_u64(w, event->partition);
-	qc_put_u64(w, event->position);
-	qc_put_u32(w, event->count);
-	qc_put_u32(w, event->attempt);
-	qc_put_u32(w, event->role);
-	qc_put_u32(w, event->pid);
-	qc_put_bytes(w, event->message_id, QC_ID_SIZE);
-	qc_put_bytes(w, event->context.trace_id, QC_ID_SIZE);
-	qc_put_bytes(w, event->context.span_id, QC_SPAN_ID_SIZE);
-	for (size_t i = 0; i < sizeof(strings) / sizeof(strings[0]); i++)
-		qc_put_str16(w, strings[i]->bytes, strings[i]->len);
-}
-
 bool
 qc_trace_get(QcReader *r, QcTraceEvent *event)
 {
@@ -165,112 +122,6 @@ uint64_t
 qc_trace_key(const uint8_t id[QC_ID_SIZE])
 {
 	return XXH3_64bits(id, QC_ID_SIZE);
-}
-
-uint64_t
-qc_trace_number_key(uint64_t number)
-{
-	uint8_t		bytes[8];
-
-	qc_store_u64(bytes, number);
-	return XXH3_64bits(bytes, sizeof(bytes));
-}
-
-static uint32_t
-trace_filter_bit(uint32_t len, uint64_t key, uint32_t probe)
-{
-	uint32_t	hash = (uint32_t) key + probe * (uint32_t) (key >> 32);
-
-	qc_assert(len > 0 && len <= QC_TRACE_FILTER_MAX);
-	return (uint32_t) (((uint64_t) hash * len * 8) >> 32);
-}
-
-static void
-trace_filter_add(uint8_t *filter, uint32_t len, uint64_t key)
-{
-	for (uint32_t probe = 0; probe < FILTER_PROBES; probe++)
-	{
-		uint32_t	bit = trace_filter_bit(len, key, probe);
-
-		filter[bit / 8] |= (uint8_t) (1u << bit % 8);
-	}
-}
-
-bool
-qc_trace_filter_has(const uint8_t *filter, uint32_t len, uint64_t key)
-{
-	for (uint32_t probe = 0; probe < FILTER_PROBES; probe++)
-	{
-		uint32_t	bit = trace_filter_bit(len, key, probe);
-
-		if ((filter[bit / 8] & (1u << bit % 8)) == 0)
-			return false;
-	}
-	return true;
-}
-
-/* Fill in a block's filter and its range of times. */
-static void
-trace_summarize(QcTraceBlock *block, const uint8_t *raw, uint8_t *filter)
-{
-	QcTraceEvent event;
-	QcReader	r;
-
-	assert(block->filter_len <= QC_TRACE_FILTER_MAX);
-	memset(filter, 0, block->filter_len);
-	block->oldest = INT64_MAX;
-	block->newest = INT64_MIN;
-	for (qc_reader_init(&r, raw, block->raw_len); qc_trace_get(&r, &event);)
-	{
-		block->oldest = event.at < block->oldest ? event.at : block->oldest;
-		block->newest = event.at > block->newest ? event.at : block->newest;
-		if (qc_trace_is_answer(event.kind))
-		{
-			trace_filter_add(filter, block->filter_len, qc_trace_number_key(event.lease));
-			continue;
-		}
-		trace_filter_add(filter, block->filter_len, qc_trace_number_key(event.queue));
-		trace_filter_add(filter, block->filter_len, qc_trace_key(event.message_id));
-		trace_filter_add(filter, block->filter_len, qc_trace_key(event.context.trace_id));
-	}
-}
-
-size_t
-qc_trace_block_put(uint8_t out[QC_TRACE_BLOCK_MAX], const uint8_t *raw, size_t *len, uint32_t *nevents)
-{
-	QcTraceBlock block = {0};
-	QcTraceEvent event;
-	QcReader	r;
-	QcWriter	w;
-	uint8_t    *body;
-	size_t		packed;
-
-	assert(*len <= QC_TRACE_RAW_MAX);
-	*nevents = 0;
-	for (qc_reader_init(&r, raw, *len); qc_trace_get(&r, &event); ++*nevents)
-		block.raw_len = (uint32_t) (r.at - raw);
-	assert(*nevents > 0);
-	*len = block.raw_len;
-	block.filter_len = (*nevents + 2) * FILTER_BYTES;
-	trace_summarize(&block, raw, out + QC_TRACE_HEADER_SIZE);
-	body = out + QC_TRACE_HEADER_SIZE + block.filter_len;
-	if (qc_compress(body, raw, *len, 1, &packed, NULL) != QC_OK || packed == 0)
-	{
-		memcpy(body, raw, *len);
-		packed = *len;
-	}
-	qc_writer_init(&w, out, QC_TRACE_HEADER_SIZE);
-	qc_put_u16(&w, MAGIC);
-	qc_put_u16(&w, VERSION);
-	qc_put_u32(&w, block.filter_len);
-	qc_put_u32(&w, (uint32_t) packed);
-	qc_put_u32(&w, block.raw_len);
-	qc_put_u64(&w, (uint64_t) block.oldest);
-	qc_put_u64(&w, (uint64_t) block.newest);
-	qc_put_u64(&w, XXH3_64bits(body, packed));
-	qc_put_u64(&w, XXH3_64bits(out, CHECKED_BYTES));
-	qc_assert(w.len == QC_TRACE_HEADER_SIZE && !w.full);
-	return (size_t) (body - out) + packed;
 }
 
 QcStatus

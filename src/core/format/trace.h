@@ -1,13 +1,13 @@
 /*
  * trace.h
- *		The events of message traces, and the blocks in which they are stored.
+ *		Trace contexts, the sampling of messages, and the files in which releases before 4.0 stored traces.
  *
  * An event about a message names it by its id. An answer names a lease and a range of positions
  * instead, because the process that records it has not read the messages. The reader matches each
  * answer with its deliveries.
  *
- * A block is a header, a Bloom filter and the compressed events. The header and the filter let a
- * search skip the block without reading the events. A file in traces/ is a row of blocks. A header
+ * A block is a header, a Bloom filter and the compressed events. The filter is not needed
+ * for a conversion (pg/past/old_traces.h). A file in traces/ is a row of blocks. A header
  * of zeros, or a block that reaches beyond the end of the file, ends it.
  *
  *	u16, u16		"QT", version 1
@@ -17,9 +17,7 @@
  *	bytes			Bloom filter
  *	bytes			body: the events, as one zstd frame if the body is shorter than they are
  *
- * The filter holds the lease id of each answer, and the queue id, message id and trace id of each
- * other event. A key is the XXH3_64 of the id's bytes, with the halves low and high. For i from 0
- * to 5 it sets the bit ((low + i * high) mod 2^32) * bits / 2^32. An event is:
+ * An event is:
  *
  *	u8			kind, a QcTraceKind
  *	i64			time, in microseconds since the Unix epoch
@@ -37,35 +35,28 @@
 #include "core/format/effect.h"
 #include "core/format/frame.h"
 
-#define QC_TRACE_EVENT_MAX	2048	/* bytes of an encoded event */
 #define QC_TRACE_RAW_MAX	65536	/* bytes of the events in one block */
 #define QC_TRACE_FILTER_MAX	4096
 #define QC_TRACE_HEADER_SIZE 48
-#define QC_TRACE_BLOCK_MAX	(QC_TRACE_HEADER_SIZE + QC_TRACE_FILTER_MAX + QC_TRACE_RAW_MAX)
 #define QC_SPAN_ID_SIZE		8
 
-/* KIND(NAME, "name in SQL"). The place in this list is stored, so a new kind goes to its end. */
-#define QC_TRACE_KIND_LIST(KIND) \
-	KIND(ACKED, "acked") \
-	KIND(REJECTED, "rejected") \
-	KIND(NACKED, "nacked") \
-	KIND(RELEASED, "released") \
-	KIND(ROLLED_BACK, "rolled back") \
-	KIND(LEASE_EXPIRED, "lease expired") \
-	KIND(PUSHED, "pushed") \
-	KIND(DEDUPLICATED, "deduplicated") \
-	KIND(DELIVERED, "delivered") \
-	KIND(DEAD, "dead") \
-	KIND(REDRIVEN, "redriven") \
-	KIND(CANCELLED, "cancelled") \
-	KIND(TTL_EXPIRED, "ttl expired") \
-	KIND(NOTE, "note")
-
+/* The place in this list is stored. */
 typedef enum QcTraceKind
 {
-#define QC_TRACE_KIND_ENUM(NAME, name) QC_TRACE_##NAME,
-	QC_TRACE_KIND_LIST(QC_TRACE_KIND_ENUM)
-#undef QC_TRACE_KIND_ENUM
+	QC_TRACE_ACKED,
+	QC_TRACE_REJECTED,
+	QC_TRACE_NACKED,
+	QC_TRACE_RELEASED,
+	QC_TRACE_ROLLED_BACK,
+	QC_TRACE_LEASE_EXPIRED,
+	QC_TRACE_PUSHED,
+	QC_TRACE_DEDUPLICATED,
+	QC_TRACE_DELIVERED,
+	QC_TRACE_DEAD,
+	QC_TRACE_REDRIVEN,
+	QC_TRACE_CANCELLED,
+	QC_TRACE_TTL_EXPIRED,
+	QC_TRACE_NOTE,
 	QC_TRACE_KINDS
 } QcTraceKind;
 
@@ -115,8 +106,6 @@ qc_trace_is_answer(QcTraceKind kind)
 	return kind <= QC_TRACE_LEASE_EXPIRED;
 }
 
-extern const char *qc_trace_kind_name(QcTraceKind kind);
-
 /* Are all bytes of an id zero? */
 extern bool qc_trace_id_empty(const uint8_t *id, size_t len);
 
@@ -129,23 +118,11 @@ extern bool qc_trace_hex(const uint8_t *digits, uint8_t *bytes, size_t len);
  */
 extern QcTraceContext qc_trace_context(const uint8_t *headers, size_t len);
 
-/* Encode an event, or decode the next one. Decoding returns false unless a whole event follows. */
-extern void qc_trace_put(QcWriter *w, const QcTraceEvent *event);
+/* Decode the next event. Returns false unless a whole one follows. */
 extern bool qc_trace_get(QcReader *r, QcTraceEvent *event);
 
-/* Return the filter key of a message id or trace id, or of a queue id or lease id. */
+/* Return the number by which a message id is sampled. */
 extern uint64_t qc_trace_key(const uint8_t id[QC_ID_SIZE]);
-extern uint64_t qc_trace_number_key(uint64_t number);
-
-/* May the block hold an event with this key? Only answers are found by their lease. */
-extern bool qc_trace_filter_has(const uint8_t *filter, uint32_t len, uint64_t key);
-
-/*
- * Make a block of the whole events at the start of `raw`, and return its size. There must be at
- * least one. *len is at most QC_TRACE_RAW_MAX, and is lowered to the bytes taken.
- */
-extern size_t qc_trace_block_put(uint8_t out[QC_TRACE_BLOCK_MAX], const uint8_t *raw, size_t *len,
-								 uint32_t *nevents);
 
 /* Decode a header. Returns QC_END if it is all zeros, QC_VERSION or QC_DAMAGED if it is wrong. */
 extern QcStatus qc_trace_block_get(const uint8_t header[QC_TRACE_HEADER_SIZE], QcTraceBlock *block,

@@ -168,7 +168,7 @@ subtest 'traces_dropped' => sub {
 		my ($events, $dropped) = split /\|/, $node->sql('select events, dropped from qlog_stat_traces');
 
 		$node->freeze($node->sql("select backend_type $sweeper"));
-		as('app', "select count(*) from queue_push_batch($q, array_fill('1'::text, array[20000]))") foreach 1, 2;
+		as('app', "select count(*) from queue_push_batch($q, array_fill('1'::text, array[100000]))") foreach 1 .. 3;
 
 		my $counts = $node->sql("select events - $events, dropped - $dropped from qlog_stat_traces");
 
@@ -179,7 +179,7 @@ subtest 'traces_dropped' => sub {
 	stage('{"trace_every": 1}');
 	cmp_ok(($burst->())[1], '>', 0, 'a burst overflows the buffer');
 	like(hint_of('traces_dropped'), qr/^No message is affected\. .*may manage .*trace_every.* restarts/, 'the hint');
-	is($node->sql("select ready from qlog_stat_queues where queue = $q"), 40_000, 'no message is affected');
+	is($node->sql("select ready from qlog_stat_queues where queue = $q"), 300_000, 'no message is affected');
 
 	my $raise = "select queue_set($q, 'trace_every', '100')";
 

@@ -1,0 +1,118 @@
+# The files of the history: stops, a crash, a standby, damage, failing writes, the erasure of texts, and the limits of size and age.
+
+use strict;
+use warnings;
+
+use List::Util qw(sum0);
+use PostgreSQL::Test::Utils;
+use QlogNode;
+use Test::More;
+
+my $node = QlogNode->started('main', init => { allows_streaming => 1 });
+my $dir = $node->qlog_dir . '/past';
+
+sub files { my ($series) = @_; my @files = sort glob "$dir/$series.*"; return @files }
+sub filed { return $node->poll_sql('select buffered_bytes = 0 from qlog_stat_traces') }
+sub causes { my ($on) = @_; return $on->sql(q{select string_agg(distinct cause, ', ') from queue_history_gaps('q')}) }
+sub advance { my ($time) = @_; return $node->advance_clock($time)->run_duty('sweeper') }
+
+sub story
+{
+	my ($id, $on) = @_;
+
+	return ($on // $node)->sql("select string_agg(concat_ws(' ', outcome, detail, case when erased then '(erased)' end), ', ') from queue_history('q', '$id')");
+}
+
+sub is_warned
+{
+	my ($query) = @_;
+
+	return ($node->psql('postgres', "select count(*) from $query"))[2] =~ /WARNING:  the history of this period may be incomplete/ ? 1 : 0;
+}
+
+# Pushes a job that fails with this error, and then gets this answer. Returns its id.
+sub job
+{
+	my ($error, $answer) = @_;
+	my $id = $node->sql("select queue_push('q', '1')");
+
+	$node->sql("select queue_nack(lease_id, reason => '$error') from queue_pop('q'); select queue_$answer(lease_id) from queue_pop('q')");
+	return $id;
+}
+
+$node->retry_at_once('q');
+my $finished = job('of a finished job', 'ack');
+$node->restart;
+is(story($finished), 'failed of a finished job, acked', 'a stop files the newest rows');
+is(causes($node), '', 'and leaves no gap');
+
+$node->sql('create database other');
+is($node->safe_psql('other', 'create extension qlog; select count(*) from queue_history()'), 0, 'another database sees nothing');
+
+$node->backup('base');
+my $standby = QlogNode->new('standby');
+$standby->init_from_backup($node, 'base', has_streaming => 1);
+$standby->start;
+my $dead = job('of a dead job', 'reject');
+ok($standby->poll_sql(q{select count(*) = 4 and count(detail) = 2 from queue_history('q')}), 'a standby has the rows of the backup, and those since');
+
+$node->kill9_everything;
+$node->start;
+is(story($dead), 'failed of a dead job, dead', 'filed rows survive a crash');
+is(causes($node), 'crash', 'which leaves a gap');
+ok(is_warned("queue_history('q', '$dead')"), 'a search for an older job warns');
+my $later = job('later', 'ack');
+ok(!is_warned("queue_history('q', '$later')"), 'but not one for a newer job');
+is($node->sql(q{select sum(acked), sum(failed), sum(dead), bool_and(complete) from queue_history_totals('q')}), '2|3|1|f', 'the totals say so too');
+
+filed();
+advance('25 h');
+is(story($finished), 'failed (erased), acked', 'a day later, the text of a finished job has gone');
+is(story($dead), 'failed of a dead job, dead', 'and that of a dead job is carried on');
+is(scalar(grep { slurp_file($_) =~ /of a finished job/ } files('*')), 0, 'no file has the first');
+ok($standby->poll_sql(q{select string_agg(detail, ', ') from queue_history('q')}, 'of a dead job'), 'the standby follows');
+$node->sql("select queue_purge_dead('q'); alter system set qlog.reclaim_timeout = 0; select pg_reload_conf()");
+$node->poll_sql('show qlog.reclaim_timeout', '0');
+advance('1 min');
+is(scalar(files('texts')), 0, 'the recipe for erasing leaves no text');
+$standby->stop;
+
+QlogNode::patch((files('rows'))[0], 20, 'damage');
+is(story($finished) . '/' . story($later), '/failed (erased), acked', 'damage hides only its own block');
+is(causes($node), 'crash, purge, unreadable', 'and is a gap');
+
+chmod 0500, $dir;
+chmod 0400, files('*');
+advance('2 days');
+my $unrecorded = job('lost', 'ack');
+$node->poll_sql("select last_error ~ 'could not store the history' from qlog_stat_workers where role = 'sweeper'");
+filed();
+is($node->sql("select dropped, depth from qlog_stat_traces, qlog_stat_queues"), '2|0', 'a failed write costs the rows, not the job');
+is($node->sql(q{select detail from qlog_health where finding = 'traces_dropped'}), 'The history and the traces lack 2 events.', 'that is a finding');
+ok(is_warned("queue_history('q', '$unrecorded')"), 'and a search warns');
+chmod 0700, $dir;
+chmod 0600, files('*');
+advance('1 min');
+is($node->sql("select last_error from qlog_stat_workers where role = 'sweeper'"), '', 'the sweeper recovers');
+
+$node->sql(q{alter system set qlog.history_max_size = '1MB'; select pg_reload_conf()});
+$node->sql(q{select queue_create('busy')});
+$node->sql(q{select count(*) from queue_push_batch('busy', array_fill('1'::text, array[10000])); select count(*) from queue_pop('busy', 10000, auto_ack => true)})
+  foreach 1 .. 12;
+advance('1 min');
+my $bytes = sum0 map { -s } files('*');
+ok($bytes > 700_000 && $bytes <= 1024 * 1024, "the files use qlog.history_max_size and no more: $bytes bytes");
+is($node->sql(q{select sum(acked), bool_and(complete) from queue_history_totals('busy')}), '120000|t', 'the totals outlive the rows');
+ok(is_warned("queue_history('busy')") && !is_warned("queue_history('busy', outcomes => '{failed}')"), 'only a search for successes warns');
+is(story($later), 'failed (erased), acked', 'a quiet queue keeps its rows');
+
+advance('15 days');
+is(scalar(files('*')), 0, 'qlog.history_retention ends the rest');
+
+$node->stop;
+append_to_file("$dir/INVENTORY", 'damage');
+$node->start;
+is(story(job('after', 'ack')) . '/' . causes($node), 'failed after, acked/unreadable', 'a damaged inventory does not stop a start');
+
+$node->stop;
+done_testing();
