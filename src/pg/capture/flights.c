@@ -17,6 +17,11 @@ typedef struct Leaving
 	QlogEvent	event;
 	bool		has_begun;		/* the event is the one that has begun last, or its queue has no use for it */
 	bool		is_wanted;
+
+	/* Of the previous flight. */
+	QcRef		cursor;
+	const QcPartition *partition;
+	QcStr		name;
 } Leaving;
 
 /* A late answer takes its messages into a lease of its own. That is no delivery, and has no time of a pop. */
@@ -92,9 +97,14 @@ flights_leaving(const QcLease *lease, QcPastKind kind)
 static void
 flights_capture(Leaving *leaving, const QcFlight *flight, bool is_listed)
 {
-	const QcPartition *partition = QC_AT(qlog_state, QcPartition, QC_AT(qlog_state, QcCursor, flight->cursor)->partition);
 	QlogEvent	replaced;
 
+	if (flight->cursor != leaving->cursor)
+	{
+		leaving->cursor = flight->cursor;
+		leaving->partition = QC_AT(qlog_state, QcPartition, QC_AT(qlog_state, QcCursor, flight->cursor)->partition);
+		leaving->name = qlog_event_partition(leaving->partition);
+	}
 	if (!leaving->has_begun || leaving->event.is_only_traced == is_listed)
 	{
 		leaving->event.is_only_traced = !is_listed;
@@ -102,13 +112,13 @@ flights_capture(Leaving *leaving, const QcFlight *flight, bool is_listed)
 		leaving->has_begun = true;
 	}
 	if (leaving->is_wanted)
-		qlog_capture_place(partition->id, qlog_event_partition(partition), flight->position, flight->attempt);
-	if (!qc_range_undone(qlog_state, partition, flight->position))
+		qlog_capture_place(leaving->partition->id, leaving->name, flight->position, flight->attempt);
+	if (!qc_range_undone(qlog_state, leaving->partition, flight->position))
 		return;
 
 	replaced = qlog_event_in_state(QC_PAST_REPLACED, QC_AT(qlog_state, QcGroup, leaving->lease->group), NULL);
 	if (qlog_capture_begin(&replaced))
-		qlog_capture_place(partition->id, qlog_event_partition(partition), flight->position, flight->attempt);
+		qlog_capture_place(leaving->partition->id, leaving->name, flight->position, flight->attempt);
 	leaving->has_begun = false;
 }
 

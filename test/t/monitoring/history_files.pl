@@ -87,7 +87,7 @@ advance('2 days');
 my $unrecorded = job('lost', 'ack');
 $node->poll_sql("select last_error ~ 'could not store the history' from qlog_stat_workers where role = 'sweeper'");
 filed();
-is($node->sql("select dropped, depth from qlog_stat_traces, qlog_stat_queues"), '2|0', 'a failed write costs the rows, not the job');
+is($node->sql("select t.dropped, depth from qlog_stat_traces t, qlog_stat_queues"), '2|0', 'a failed write costs the rows, not the job');
 is($node->sql(q{select detail from qlog_health where finding = 'traces_dropped'}), 'The history and the traces lack 2 events.', 'that is a finding');
 ok(is_warned("queue_history('q', '$unrecorded')"), 'and a search warns');
 chmod 0700, $dir;

@@ -17,7 +17,7 @@ use Test::More;
 QlogNode::plain_layout();
 
 # Path -> digest of every file below a directory.  LMDB's lock file holds no data and is made anew at every open,
-# and STOPPED records each stop.
+# and STOPPED and the history's INVENTORY record each stop.
 sub digests
 {
 	my ($directory) = @_;
@@ -25,7 +25,7 @@ sub digests
 
 	File::Find::find(
 		sub {
-			$digests{$File::Find::name} = Digest::SHA->new(256)->addfile($_)->hexdigest if -f $_ && $_ ne 'lock.mdb' && $_ ne 'STOPPED';
+			$digests{$File::Find::name} = Digest::SHA->new(256)->addfile($_)->hexdigest if -f $_ && $_ ne 'lock.mdb' && $_ ne 'STOPPED' && $_ ne 'INVENTORY';
 		},
 		$directory);
 	return \%digests;
