@@ -49,10 +49,10 @@ my $signatures = q{select proname || '(' || pg_get_function_arguments(oid) || ')
 	where pronamespace = 'public'::regnamespace and proname ~ '^(has_)?queue_' and coalesce(proargnames[1], '') !~ '^(has_)?queue_' order by 1};
 
 # The router has built-in types in place of qlog_json and qlog_interval, and takes a role only as text. An overload reads the delay 'infinity'.
-# It has its own mark for an omitted argument.
+# It has its own mark for an omitted argument, and its own columns in the history.
 sub comparable
 {
-	my %seen = map { s/qlog_interval/interval/gr =~ s/qlog_router\.omitted\(\)/current_setting('qlog.omitted'::text)/r
+	my %seen = map { s/^queue_history.*?\K, OUT .*/)/r =~ s/qlog_interval/interval/gr =~ s/qlog_router\.omitted\(\)/current_setting('qlog.omitted'::text)/r
 		  =~ s/role_id regrole/role text/r =~ s/payload_(?:text|jsonb?)/payload/r
 		  =~ s/\b(payloads?|headers|operations) (?:qlog_json|jsonb?|text)(\[\])?(?:( DEFAULT NULL)[^,)]*)?/"$1 JSON" . ($2 || '') . ($3 || '')/ger => 1 }
 	  grep { !/^queue_release.*delay text/ } @_;
