@@ -1,11 +1,11 @@
-// push, pushBatch and assertPushed.
+// push, pushBatch, assertPushed and history.
 'use strict';
 
 const assert = require('node:assert/strict');
 const { Pool } = require('pg');
 const { assertBatchesArrive } = require('./support/awkward');
 const {
-  qlog: { push, pushBatch, assertPushed, flowOpen },
+  qlog: { push, pushBatch, assertPushed, flowOpen, history },
   db,
   sql,
   stat,
@@ -186,6 +186,30 @@ runTests(
       await assert.rejects(assertPushed(db, queue, { to: 'ann', count: 0 }), TypeError);
       await sql('COMMIT');
       await assertPushed(db, queue, { count: 2 });
+    },
+
+    async 'the history has each attempt of the jobs that are asked for'(queue) {
+      const id = await push(db, queue, 1, { partition: 7, dedupId: 'it\'s "7"' });
+      await sql("SELECT qlog.queue_nack(lease_id, reason => 'no') FROM qlog.queue_pop($1)", queue);
+      await sql('SELECT qlog.queue_ack(lease_id) FROM qlog.queue_pop($1)', queue);
+      await push(db, queue, 2);
+      await sql('SELECT qlog.queue_ack(lease_id) FROM qlog.queue_pop($1)', queue);
+
+      const found = await history(db, queue, id);
+      const [failed, acked] = found.events;
+      assert.deepEqual(found, { events: [failed, acked], gaps: [], complete: true });
+      assert.deepEqual(
+        [failed.message_id, failed.outcome, failed.detail, acked.outcome, acked.attempt],
+        [id, 'failed', 'no', 'acked', 2],
+      );
+      assert(failed.pushed_at.getTime() <= acked.popped_at && acked.popped_at <= acked.ended_at);
+      assert.deepEqual(await history(db, queue, { dedupId: 'it\'s "7"' }), found);
+      assert.deepEqual((await history(db, queue, { partition: 7, limit: 1 })).events, [acked]);
+      assert.deepEqual((await history(db, queue, id, { since: LATER })).events, []);
+      assert.deepEqual((await history(db, queue, id, { until: new Date(0) })).events, []);
+      for (const wrong of [undefined, { dedupId: undefined }, { partition: 7, since: '1 h' }]) {
+        await assert.rejects(history(db, queue, wrong), TypeError);
+      }
     },
   },
   1,

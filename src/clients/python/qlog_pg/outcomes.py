@@ -80,3 +80,10 @@ def job_values(queue: str | TypedQueue[Any], message_id: UUID | str, group: str 
 def in_utc(text: str | None) -> datetime | None:
     """Read a timestamptz of JSON."""
     return None if text is None else datetime.fromisoformat(text).astimezone(UTC)
+
+
+def time_text(name: str, time: datetime | None) -> str | None:
+    """Return an argument as the text of a timestamptz."""
+    if time is not None and (not isinstance(time, datetime) or time.utcoffset() is None):
+        raise ValueError(f"{name} must be a datetime with a time zone, not {time!r}")
+    return None if time is None else time.isoformat()

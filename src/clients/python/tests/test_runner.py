@@ -14,10 +14,23 @@ import psycopg
 import qlog_pg
 from flavors import INSERT, RunnerTest
 from qlog_pg import Handler, Reject, Snooze
-from support import SCHEMA, sql, until
+from support import SCHEMA, _db, sql, until
 
 
 class Both:
+    def test_the_history_has_each_attempt(self):
+        async def handle(job):
+            if job.attempt == 1:
+                raise ValueError("not yet")
+
+        job_id = qlog_pg.push(_db, self.queue, 1)
+        self.work_off(self.runner(handle))
+        found = qlog_pg.history(_db, self.queue, job_id)
+        failed, acked = found.events
+        self.assertEqual((failed.outcome, acked.outcome, acked.attempt), ("failed", "acked", 2))
+        self.assertIn("not yet", failed.detail)
+        self.assertEqual((acked.message_id, found.complete), (job_id, True))
+
     def test_only_jobs_that_use_the_database_get_a_connection(self):
         connections, seen = set(), []
 

@@ -98,6 +98,18 @@ def test_each_function_with_a_name_that_looks_like_a_value(library, queue):
         assert len(await call("dead_letters", limit=2)) == 2
 
         assert [await call("redrive", *ids) for ids in ([[]], [[first]], [])] == [0, 1, 2]
+        past = await call("history", third)
+        dead, redriven = past.events
+        assert (dead.outcome, dead.detail, redriven.outcome) == ("dead", "no", "redriven")
+        assert (dead.queue, dead.message_id, past.complete) == (queue, third, True)
+        assert await call("history", partition=7, since=dead.pushed_at) == past
+        assert (await call("history", partition=7, limit=1)).events == [redriven]
+        assert (await call("history", third, until=redriven.ended_at)).events == [dead]
+        assert (await call("history", dedup_id=queue)).events == []
+        with pytest.raises(TypeError):
+            await call("history", None)
+        with pytest.raises(ValueError):
+            await call("history", third, since=datetime(2000, 1, 1))
         assert await call("job_reschedule", third, delay="1 h")
         assert await call("job_reschedule", second, at=datetime(2100, 1, 1, tzinfo=timezone.utc))
         counts = await call("queue_counts")

@@ -1,7 +1,7 @@
 // Defined queues and steering. The compiler fails if it accepts a line that is marked as an error.
 import { Pool } from 'pg';
 import { Runner, defineQueue, ensureQueue, flowOpen, jobReschedule, queueCounts } from 'qlog-pg';
-import { jobCancel, pauseQueue, resumeQueue } from 'qlog-pg';
+import { history, jobCancel, pauseQueue, resumeQueue } from 'qlog-pg';
 
 const db = new Pool();
 const mails = defineQueue<{ to: string }>('mails', { options: { retryLimit: 5 } });
@@ -63,6 +63,10 @@ export async function wrong(): Promise<void> {
   await ensureQueue(db, 'mails', { startAt: 'oldest' });
   // @ts-expect-error: Only a queue has this option.
   await ensureQueue(db, 'mails', { group: 'billing', lease: '1 h' });
+  await ensureQueue(db, 'mails', { history: false });
+  (await history(db, mails, { dedupId: 7, limit: 1 })).events[0].ended_at.getTime();
+  // @ts-expect-error: It needs an id, a dedup id or a partition.
+  await history(db, mails, { limit: 1 });
   // @ts-expect-error: The group is an option.
   await jobCancel(db, mails, 'id', 'billing');
   // @ts-expect-error: It takes one of the two.

@@ -1,0 +1,92 @@
+// What has happened to a job: its attempts, and how it has ended.
+'use strict';
+
+const { types } = require('node:util');
+const { selectRows } = require('./orm/caller');
+const { keyText } = require('./rules/keys');
+const { refuseUnknown } = require('./rules/option_names');
+const { checkCount } = require('./rules/settings');
+const { checkQueue } = require('./steering');
+
+// Not every ORM can send a null, so the arguments come as one object.
+const PERIOD =
+  "since => (given ->> 'since')::timestamptz, until => (given ->> 'until')::timestamptz";
+const EVENTS = `
+  SELECT event.queue, message_id, partition, consumer_group, attempt, pushed_at, popped_at,
+         ended_at, worker, role, outcome, detail, erased
+  FROM (SELECT $1::text::json) AS arguments (given),
+       qlog.queue_history(given ->> 'queue', (given ->> 'id')::uuid, given ->> 'dedupId',
+         given ->> 'partition', ${PERIOD}, batch => (given ->> 'limit')::int) AS event`;
+
+// queue_history only warns of a gap, and most libraries hide a warning.
+const GAPS = `
+  SELECT nullif(since, '-infinity') AS since, nullif(until, 'infinity') AS until, cause
+  FROM (SELECT $1::text::json) AS arguments (given),
+       qlog.queue_history_gaps(given ->> 'queue', ${PERIOD}) AS gap
+  ORDER BY gap.since`;
+
+const DAY_MS = 86_400_000;
+
+/** @type {(text: string | null) => Date | null} */
+const toDate = (text) => (text === null ? null : new Date(text));
+
+/**
+ * @param {string} name
+ * @param {unknown} time
+ */
+function checkTime(name, time) {
+  if (time == null) return undefined;
+  if (types.isDate(time) && !Number.isNaN(time.getTime())) return time;
+  throw new TypeError(`${name} must be a Date, not ${String(time)}`);
+}
+
+/**
+ * Returns the millisecond of the push. An imported id need not have it.
+ * @param {string} id
+ */
+function timeIn(id) {
+  const digits = /^([0-9a-f]{12})[78]/i.exec(id.replaceAll('-', ''))?.[1];
+  const ms = Number.parseInt(digits ?? '', 16);
+  // An id that claims to be from the future must not hide the gaps up to now.
+  return ms < Date.now() + DAY_MS ? new Date(ms) : undefined;
+}
+
+/** @type {typeof import('..').history} */
+const history = async (db, queue, job, options = {}) => {
+  const isId = typeof job === 'string';
+  /** @type {import('..').HistoryOptions & { dedupId?: unknown, partition?: unknown }} */
+  const named = { ...(isId ? {} : job), ...options };
+  const { dedupId, partition, since, until, limit, ...unknown } = named;
+  refuseUnknown(unknown);
+  if (!isId && dedupId == null && partition == null) {
+    throw new TypeError('history needs a message id, a dedupId or a partition');
+  }
+  const given = {
+    queue: checkQueue(queue),
+    id: isId ? job : undefined,
+    dedupId: dedupId == null ? undefined : keyText(dedupId),
+    partition: partition == null ? undefined : keyText(partition),
+    since: checkTime('since', since),
+    until: checkTime('until', until),
+    limit: limit == null ? undefined : checkCount('limit', limit),
+  };
+  const events = (await selectRows(db, EVENTS, [JSON.stringify(given)])).map((row) => ({
+    ...row,
+    pushed_at: toDate(row.pushed_at),
+    popped_at: toDate(row.popped_at),
+    ended_at: toDate(row.ended_at),
+  }));
+
+  // No wanted event lies before the push, or before the oldest that the limit lets through.
+  const starts = [since, isId && timeIn(job), events.length === limit && events[0].ended_at];
+  const start = starts
+    .filter(types.isDate)
+    .sort((a, b) => a.getTime() - b.getTime())
+    .at(-1);
+  const gaps = (await selectRows(db, GAPS, [JSON.stringify({ ...given, since: start })])).map(
+    (row) => ({ since: toDate(row.since), until: toDate(row.until), cause: row.cause }),
+  );
+  return { events, gaps, complete: gaps.length === 0 };
+};
+
+module.exports = { history };

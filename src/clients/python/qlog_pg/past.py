@@ -1,0 +1,148 @@
+"""Asking what has happened to a job: its attempts, and how it has ended."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass, fields
+from datetime import UTC, datetime, timedelta
+from typing import Any, Literal
+from uuid import UUID
+
+from .orm.caller import blocking, fetch_async
+from .outcomes import in_utc, time_text
+from .producer import Key, key_text
+from .rules.queues import TypedQueue, name_of
+
+_QUEUE = "CAST(%(queue)s AS text)"
+_PERIOD = """since => CAST(CAST(%(since)s AS text) AS timestamptz),
+             until => CAST(CAST(%(until)s AS text) AS timestamptz)"""
+_EVENTS = f"""
+    SELECT CAST(to_json(event) AS text)
+    FROM qlog.queue_history(
+        {_QUEUE}, CAST(CAST(%(id)s AS text) AS uuid), CAST(%(dedup_id)s AS text),
+        CAST(%(partition)s AS text), {_PERIOD}, batch => CAST(CAST(%(limit)s AS text) AS int))
+        AS event"""
+
+# queue_history only warns of a gap, and most libraries hide a warning.
+_GAPS = f"""
+    SELECT CAST(json_build_array(nullif(since, '-infinity'), nullif(until, 'infinity'), cause)
+                AS text)
+    FROM qlog.queue_history_gaps({_QUEUE}, {_PERIOD}) ORDER BY since"""
+
+_EPOCH = datetime.fromtimestamp(0, UTC)
+
+
+@dataclass(frozen=True)
+class JobEvent:
+    """The columns of queue_history."""
+
+    queue: str
+    message_id: UUID
+    partition: str | None
+    consumer_group: str | None
+    attempt: int | None
+    pushed_at: datetime | None
+    popped_at: datetime | None
+    ended_at: datetime
+    worker: str | None
+    role: str | None
+    outcome: Literal[
+        "acked",
+        "failed",
+        "conflict",
+        "unavailable",
+        "postponed",
+        "rolled back",
+        "lease expired",
+        "dead",
+        "redriven",
+        "expired",
+        "deleted",
+        "replaced",
+        "note",
+    ]
+    detail: str | None  # the error or the note, which needs the privilege pop
+    erased: bool  # There was a detail, but it is no longer kept.
+
+
+@dataclass(frozen=True)
+class HistoryGap:
+    """A period in which events may be missing. An end is None if it is open."""
+
+    since: datetime | None
+    until: datetime | None
+    cause: str  # as in queue_history_gaps
+
+
+@dataclass(frozen=True)
+class History:
+    """The events that were found, oldest first, and the gaps that may hide others."""
+
+    events: list[JobEvent]
+    gaps: list[HistoryGap]
+
+    @property
+    def complete(self) -> bool:
+        return not self.gaps
+
+
+async def history_async(
+    db: Any,
+    queue: str | TypedQueue[Any],
+    message_id: UUID | str | None = None,
+    *,
+    dedup_id: Key = None,
+    partition: Key = None,
+    since: datetime | None = None,
+    until: datetime | None = None,
+    limit: int | None = None,
+) -> History:
+    """Return what has happened to a job, or to all jobs with a dedup id or a partition.
+
+    With a limit, only the newest events are returned. The search for gaps reads the server's
+    history of the whole period, so give `since` unless you have an id.
+    """
+    if message_id is None and dedup_id is None and partition is None:
+        raise TypeError("history needs a message id, a dedup_id or a partition")
+    job = None if message_id is None else UUID(str(message_id))
+    values = {
+        "queue": name_of(queue),
+        "id": None if job is None else str(job),
+        "dedup_id": key_text(dedup_id),
+        "partition": key_text(partition),
+        "since": time_text("since", since),
+        "until": time_text("until", until),
+        "limit": None if limit is None else str(limit),
+    }
+    events = list(map(_event_of, await fetch_async(db, _EVENTS, values)))
+
+    # No wanted event lies before the push, or before the oldest that the limit lets through.
+    starts = [since, _time_in(job), events[0].ended_at if len(events) == limit else None]
+    values["since"] = time_text("since", max(filter(None, starts), default=None))
+    return History(events, list(map(_gap_of, await fetch_async(db, _GAPS, values))))
+
+
+history = blocking(history_async)
+
+
+def _time_in(job: UUID | None) -> datetime | None:
+    """Return the millisecond of the push. An imported id need not have it."""
+    if job is None or job.hex[12] not in "78":
+        return None
+
+    # An id that claims to be from the future must not hide the gaps up to now.
+    pushed = timedelta(milliseconds=int(job.hex[:12], 16))
+    return _EPOCH + pushed if pushed < datetime.now(UTC) - _EPOCH + timedelta(days=1) else None
+
+
+def _event_of(row: Any) -> JobEvent:
+    columns = json.loads(row[0])
+    columns["message_id"] = UUID(columns["message_id"])
+    for name in ("pushed_at", "popped_at", "ended_at"):
+        columns[name] = in_utc(columns[name])
+    return JobEvent(**{field.name: columns[field.name] for field in fields(JobEvent)})
+
+
+def _gap_of(row: Any) -> HistoryGap:
+    since, until, cause = json.loads(row[0])
+    return HistoryGap(in_utc(since), in_utc(until), cause)
