@@ -9,6 +9,8 @@ export type Payload = v.InferOutput<typeof Payload>;
 export type Action = v.InferOutput<typeof Action>;
 export type Order = v.InferOutput<typeof Order>;
 export type OfOutcomes = v.InferOutput<typeof OfOutcomes>;
+export type OfEnded = v.InferOutput<typeof OfEnded>;
+export type OfTotals = v.InferOutput<typeof OfTotals>;
 export type OfLongJobs = v.InferOutput<typeof OfLongJobs>;
 export type OfTimeline = v.InferOutput<typeof OfTimeline>;
 export type OfFailedJobs = v.InferOutput<typeof OfFailedJobs>;
@@ -45,6 +47,16 @@ export const OfJob = v.strictObject({ id });
 export const Download = v.strictObject({ queue, id, part: v.picklist(['payload', 'headers']) });
 export const Reasons = v.strictObject({ queue, group: v.optional(v.string()), all: flag, skip });
 export const Period = v.strictObject({ queue, seconds: v.pipe(v.string(), v.digits()) });
+
+/** The outcomes of the history with which a job leaves a group. Only a dead one can come back. */
+export const ENDINGS = ['acked', 'dead', 'expired', 'deleted', 'replaced'] as const;
+
+/** `before` is the place of the last row of the previous page. */
+export const OfEnded = v.strictObject({
+  queue, outcome: v.optional(v.picklist(ENDINGS)), before: v.optional(v.pipe(v.string(), v.regex(/^[^/]+\/\d{1,9}$/, 'This is not a place in the history.'))),
+});
+export const OfTotals = v.strictObject({ queue, group: v.string(), days: v.picklist(['1', '7', '14']) });
+export const OfGaps = v.strictObject({ queue, since: v.optional(time), all: flag });
 
 export const OfFailures = v.strictObject({ since: v.optional(time), text: v.optional(v.string()), all: flag, skip });
 export const OfFailedJobs = v.strictObject({ since: v.optional(time), error: v.string(), queue: v.optional(queue), all: flag, skip });

@@ -1,62 +1,40 @@
-// How a message has left its queue. The server does not store that, so only outcomes and traces tell.
+// How a message has left its queue.
 import { Badge, Group, Text } from '@mantine/core';
-import type { ReactElement } from 'react';
-import { TRACE_EVENTS } from '../common/answers';
-import type { Queue, TraceEvent } from '../common/answers';
+import type { ReactNode } from 'react';
+import type { Queue } from '../common/answers';
+import { endsOf } from '../common/ends';
 import { useRead } from './api';
-import { Name } from './parts';
+import { ENDS, Name } from './parts';
 
 /** `isKnown` says that the queue has surely had the message. */
 interface Of { queue: Queue; id: string; isKnown: boolean }
 
-const ENDS = {
-  acked: { colour: 'teal', badge: 'finished', text: 'No group waits for this message any more.' },
-  cancelled: { colour: 'yellow', badge: 'cancelled', text: 'The message was deleted before it was done.' },
-  expired: { colour: 'yellow', badge: 'expired', text: 'Its time to live ended before it was done.' },
-  failed: { colour: 'yellow', badge: 'failed', text: 'The message has failed for good, and has no dead letter any more.' },
-  unknown: { colour: 'gray', badge: 'finished', text: 'No group waits for this message any more. Only an outcome or a trace would tell whether it was done or deleted.' },
-  gone: { colour: 'gray', badge: 'gone', text: 'The message is finished or deleted, or the queue never had it.' },
-  hidden: { colour: 'gray', badge: 'not known', text: 'This role may only push, so it cannot see what has become of the message.' },
-};
-
-type Ending = keyof typeof ENDS;
-
-/** The events of a trace with which a message leaves a group. */
-const LAST_EVENTS: Record<string, Ending> = { 'acked': 'acked', 'cancelled': 'cancelled', 'ttl expired': 'expired', 'rejected': 'failed', 'dead': 'failed' };
-
-/** An event without a group concerns all. */
-function tracedEnd(events: TraceEvent[], group: string): Ending | undefined {
-  return events.flatMap(({ event, consumer_group }) => ((consumer_group ?? group) === group && LAST_EVENTS[event]) || []).at(-1);
+function Line({ colour = 'gray', badge, children }: { colour?: string; badge: string; children: ReactNode }): ReactNode {
+  return <Group gap="xs" mt="xs"><Badge color={colour}>{badge}</Badge><Text size="sm">{children}</Text></Group>;
 }
 
-/** It is green only if each group has an outcome or a traced ack. The ack of one does not make up for a failure in another. */
-function EndLine({ queue, id, isKnown, events = [] }: Of & { events?: TraceEvent[] }): ReactElement {
-  const outcomes = useRead('outcomes', { queue: queue.queue, id }).data?.finished ?? [];
-  const groups = [...new Set([...queue.groups, ...outcomes, ...events].flatMap((each) => each.consumer_group ?? []))];
-  const ends = groups.map((group) => (outcomes.some((each) => each.consumer_group === group) ? 'acked' : tracedEnd(events, group)));
-  const done = groups.filter((_, i) => ends[i] === 'acked');
-  const isDone = done.length > 0 && done.length === groups.length;
-  const untold = isKnown || done.length > 0 ? 'unknown' : 'gone';
-  const { colour, badge, text } = ENDS[!queue.may.look ? 'hidden' : isDone ? 'acked' : ends.find((end) => end && end !== 'acked') ?? untold];
+/** It is green only if each group has done the job. The ack of one does not make up for a failure in another. */
+function KnownEnd({ queue, id, isKnown }: Of): ReactNode {
+  const [events, outcomes] = [useRead('events', { queue: queue.queue, id }), useRead('outcomes', { queue: queue.queue, id })];
+  if (events.isPending || outcomes.isPending) return null;
+  const past = events.data ?? { rows: [], gap: null };
+  const ends = endsOf(past, queue.groups, outcomes.data?.finished ?? []);
+  const done = ends.filter((end) => end.state === 'done');
+  if (!isKnown && done.length === 0 && past.rows.length === 0) return <Line badge="gone">The message is finished or deleted, or the queue never had it.</Line>;
+
+  const state = done.length === ends.length ? 'done' : ends.find((end) => end.state !== 'done' && end.state !== 'finished')?.state ?? 'finished';
   return (
-    <Group gap="xs" mt="xs">
-      <Badge color={colour}>{badge}</Badge>
-      <Text size="sm">
-        {text}
-        {!isDone && done.length > 0 && (
-          <> It is known to be done only in the {done.length > 1 ? 'groups' : 'group'} {done.map((group, i) => <span key={group}>{i > 0 && ', '}<Name name={group} /></span>)}.</>
-        )}
-      </Text>
-    </Group>
+    <Line colour={ENDS[state].colour} badge={state}>
+      {ENDS[state].meaning}
+      {state !== 'done' && done.length > 0 && (
+        <> It is known to be done only in the {done.length > 1 ? 'groups' : 'group'}{' '}
+          {done.map(({ consumer_group: group }, i) => <span key={group}>{i > 0 && ', '}<Name name={group} /></span>)}.
+        </>
+      )}
+    </Line>
   );
 }
 
-/** A trace that is cut off may lack the last events. */
-function TracedEnd(of: Of): ReactElement {
-  const events = useRead('trace', { queue: of.queue.queue, id: of.id }).data;
-  return <EndLine {...of} events={events?.length === TRACE_EVENTS ? [] : events} />;
-}
-
-export function End(of: Of): ReactElement {
-  return Number(of.queue.options.trace_every) > 0 ? <TracedEnd {...of} /> : <EndLine {...of} />;
+export function End(of: Of): ReactNode {
+  return of.queue.may.look ? <KnownEnd {...of} /> : <Line badge="not known">This role may only push, so it cannot see what has become of the message.</Line>;
 }

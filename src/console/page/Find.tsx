@@ -6,14 +6,15 @@ import { PAGE_ROWS, UUID } from '../common/answers';
 import { useRead, useRefresh } from './api';
 import { FlowOf } from './Flows';
 import { plural } from './format';
-import { Empty, Excerpt, Grid, HitBadge, Loaded, Name, Panel } from './parts';
+import { GapNote } from './Gaps';
+import { Empty, Excerpt, Grid, HitBadge, Loaded, Name, Panel, Time } from './parts';
 import { useParams, useTitle } from './routes';
 import { WaysToFind } from './Search';
 
 function NoJob({ flow }: { flow?: string }): ReactNode {
   const advice = (
     <Empty>
-      No job was found. A finished one is found only by its id, and only if it has an outcome or its queue has consumed_retention.
+      No job was found. A finished one is found by its id or its dedup id, for as long as the history has it.
       You can also search for it by its payload.
     </Empty>
   );
@@ -27,7 +28,7 @@ function UnlessFlow({ id, children }: { id: string; children: ReactNode }): Reac
 
 function Hits({ text, queue }: { text: string; queue?: string }): ReactElement {
   return (
-    <Loaded read={useRead('find', { text, queue, all: '1' })}>{({ hits, closed }) => (
+    <Loaded read={useRead('find', { text, queue, all: '1' })}>{({ hits, closed, gap }) => (
       <>
         {hits.length === 0 ? <NoJob flow={UUID.test(text.trim()) ? text.trim() : undefined} /> : (
           <Grid rows={hits.slice(0, PAGE_ROWS)} columns={[
@@ -35,9 +36,11 @@ function Hits({ text, queue }: { text: string; queue?: string }): ReactElement {
             { title: 'Queue', cell: (row) => <Name name={row.queue} /> },
             hits.some((row) => row.consumer_group) && { title: 'Group', cell: (row) => <Name name={row.consumer_group} /> },
             { title: 'Payload or result', is: ['filling'], cell: (row) => <Excerpt queue={row.queue} id={row.message_id} text={row.excerpt} /> },
+            hits.some((row) => row.ended_at) && { title: 'Ended', is: ['number'], cell: (row) => <Time at={row.ended_at ?? null} /> },
           ]} />
         )}
         {hits.length > PAGE_ROWS && <Empty>The search has stopped at the first {PAGE_ROWS}. Name a queue to see the others.</Empty>}
+        <GapNote cause={gap} lacks="Finished jobs" queue={queue} />
         {closed > 0 && <Text size="sm" c="dimmed">The search leaves out {plural(closed, 'queue')} that this role may not read, or that cannot be read now.</Text>}
       </>
     )}</Loaded>

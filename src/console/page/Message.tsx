@@ -1,4 +1,4 @@
-// One message: its state and error in each group, its content, and its trace.
+// One message: its state and error in each group, its history, its content, and its trace.
 import { Alert, Button, Group, Paper, SimpleGrid, Stack, Text, Timeline, Title } from '@mantine/core';
 import { useMutation } from '@tanstack/react-query';
 import type { ReactElement, ReactNode } from 'react';
@@ -7,6 +7,7 @@ import type { Content, Copy, Message as Found, Queue, Timeline as Steps, TraceEv
 import { useDialog } from './ActionDialog';
 import { download, useIsStandby, useRead } from './api';
 import type { Failure } from './api';
+import { AttemptsOf } from './Attempts';
 import { BlockersOf } from './Blockers';
 import { ChangeButtons, CorrectDialog, mayChange, RunAgainDialog, whyNoLetters } from './dialogs';
 import type { Change } from './dialogs';
@@ -120,7 +121,7 @@ function Facts({ queue, message }: { queue: Queue; message: Found }): ReactEleme
 }
 
 function Events({ queue, id }: Of): ReactElement {
-  const none = useIsStandby() ? 'Only the primary has the traces.' : 'No event of this message was recorded.';
+  const none = useIsStandby() && !queue.has_history ? 'Only the primary has the traces.' : 'No event of this message was recorded.';
   const colourOf = (event: string): string => (event === 'acked' ? 'teal' : /nacked|rejected|dead|expired|rolled back/.test(event) ? 'red' : 'indigo');
   const about = ({ attempt, consumer_group, application_name, role, client, trace_id }: TraceEvent): string =>
     [attempt && `attempt ${attempt}`, consumer_group && `group ${consumer_group}`, application_name, role, client, trace_id && `trace ${trace_id}`].filter(Boolean).join(' · ');
@@ -140,14 +141,8 @@ function Events({ queue, id }: Of): ReactElement {
   );
 }
 
-function Trace({ queue, id }: Of): ReactElement {
-  return (
-    <Panel title="Trace">
-      {Number(queue.options.trace_every) > 0 ? <Events queue={queue} id={id} /> : (
-        <Empty>The queue records no traces. Its option <Go href={to('options', { queue: queue.queue })}>trace_every</Go> turns them on.</Empty>
-      )}
-    </Panel>
-  );
+function Trace({ queue, id }: Of): ReactNode {
+  return Number(queue.options.trace_every) > 0 && <Panel title="Trace"><Events queue={queue} id={id} /></Panel>;
 }
 
 /** qlog_jobs adds this header to each member of a flow, after any other of that name. */
@@ -184,6 +179,7 @@ function Body({ queue, id }: Of): ReactElement {
           )}
         </Paper>
         {Boolean(message?.copies.length) && <BlockersOf queue={queue} id={id} />}
+        {queue.has_history && queue.may.look && <AttemptsOf queue={queue} id={id} />}
         {queue.may.read && <StepsOf queue={queue} id={id} />}
         <Membership headers={message?.headers} />
         {queue.may.read && <OutcomeOf queue={queue} id={id} />}

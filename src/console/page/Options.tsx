@@ -78,7 +78,7 @@ function Form({ queue }: { queue: Queue }): ReactElement {
       <SimpleGrid cols={{ base: 1, md: 2 }}>
         {Object.entries(OPTIONS).map(([title, options]) => (
           <Panel key={title} title={title}>
-            {options.map((option) => (
+            {options.filter(({ name }) => name !== 'history' || queue.has_history).map((option) => (
               <Field key={option.name} option={option} value={edits[option.name] ?? stored(option.name)}
                 onChange={queue.may.manage && !option.fixed ? (value) => setEdits({ ...edits, [option.name]: value }) : undefined} />
             ))}

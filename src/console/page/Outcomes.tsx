@@ -1,20 +1,18 @@
 // What the extension qlog_jobs remembers of jobs: their results, and their progress.
-import { Button, Group, Text } from '@mantine/core';
+import { Text } from '@mantine/core';
 import type { ReactElement } from 'react';
 import { PAGE_ROWS } from '../common/answers';
 import type { Queue } from '../common/answers';
 import { useRead } from './api';
 import { count, duration, indented, partOf } from './format';
-import { Pages, useSkip } from './Pages';
+import { OlderPages, Pages, useSkip } from './Pages';
 import { Empty, Excerpt, Grid, Listing, Loaded, Name, Panel, Time } from './parts';
-import { QueueFrame } from './QueueFrame';
 import { useParams } from './routes';
-import { PayloadSearch } from './Search';
 
 export function NeedsExtension({ title }: { title: string }): ReactElement {
   return (
     <Panel title={title}>
-      <Text size="sm" mb="sm">qlog forgets a job when it ends. For results, progress and flows, run this as a superuser, and give your handlers the option <code>outcomes</code>.</Text>
+      <Text size="sm" mb="sm">For results, progress and flows, run this as a superuser, and give your handlers the option <code>outcomes</code>.</Text>
       <Listing label="SQL">CREATE EXTENSION qlog_jobs SCHEMA qlog; -- or the schema that qlog is in</Listing>
     </Panel>
   );
@@ -43,11 +41,11 @@ export function OutcomeOf({ queue: { queue, groups }, id }: { queue: Queue; id: 
   );
 }
 
-function Lists({ queue: { queue, groups } }: { queue: Queue }): ReactElement {
-  const [{ before }, change] = useParams();
+export function Results({ queue: { queue, groups } }: { queue: Queue }): ReactElement {
+  const [{ before }] = useParams();
   return (
     <Loaded read={useRead('outcomes', { queue, before, skip: useSkip('running') })} height={300}>{(found) => {
-      if (!found) return <NeedsExtension title="Finished jobs" />;
+      if (!found) return <NeedsExtension title="Results" />;
       const { running } = found;
       const page = found.finished.slice(0, PAGE_ROWS);
       const hasOlder = found.finished.length > PAGE_ROWS;
@@ -62,7 +60,7 @@ function Lists({ queue: { queue, groups } }: { queue: Queue }): ReactElement {
               <Pages name="running" total={running[0].total} />
             </Panel>
           )}
-          <Panel title="Finished jobs" note="The newest come first">
+          <Panel title="Results" note="The newest come first">
             {page.length === 0 ? <Empty>No outcome is kept. A handler asks for them with the option outcomes.</Empty> : (
               <Grid rows={page} columns={[
                 { title: 'Result', is: ['filling'], cell: (row) => <Excerpt queue={queue} id={row.message_id} text={row.result} /> },
@@ -72,24 +70,10 @@ function Lists({ queue: { queue, groups } }: { queue: Queue }): ReactElement {
                 { title: 'Finished', is: ['number'], cell: (row) => <Time at={row.finished_at} /> },
               ]} />
             )}
-            {(hasOlder || before) && (
-              <Group component="nav" aria-label="Pages" gap="xs" justify="flex-end" mt="sm">
-                <Button variant="default" size="xs" disabled={!before} onClick={() => change({ before: undefined })}>Newest</Button>
-                <Button variant="default" size="xs" disabled={!hasOlder} onClick={() => change({ before: page.at(-1)?.place })}>Older</Button>
-              </Group>
-            )}
+            <OlderPages name="before" next={hasOlder ? page.at(-1)?.place : undefined} />
           </Panel>
         </>
       );
     }}</Loaded>
-  );
-}
-
-export function Finished(): ReactElement {
-  return (
-    <QueueFrame tab="Finished">{(queue) => (queue.may.read
-      ? <><PayloadSearch within={queue} /><Lists queue={queue} /></>
-      : <Panel title="Finished jobs"><Empty>This role may not read results.</Empty></Panel>)}
-    </QueueFrame>
   );
 }

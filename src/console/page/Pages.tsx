@@ -1,5 +1,5 @@
-// The pages of a list whose length is known. The address has the number of each list's page, under the list's name.
-import { Pagination } from '@mantine/core';
+// The pages of a list. The address has the number or the place of each list's page, under the list's name.
+import { Button, Group, Pagination } from '@mantine/core';
 import { useEffect } from 'react';
 import type { ReactNode } from 'react';
 import { PAGE_ROWS } from '../common/answers';
@@ -24,5 +24,16 @@ export function Pages({ name, total = 0, rows = PAGE_ROWS }: { name: string; tot
   return pages > 1 && (
     <Pagination mt="sm" size="sm" total={pages} value={page} onChange={(next) => change({ [name]: next > 1 ? String(next) : undefined })}
       getControlProps={(control) => ({ 'aria-label': `${control} page` })} />
+  );
+}
+
+/** For a list of unknown length that begins with its newest row. `next` is the place at which older rows follow, if there are any. */
+export function OlderPages({ name, next }: { name: string; next?: string }): ReactNode {
+  const [{ [name]: place }, change] = useParams();
+  return (next ?? place) !== undefined && (
+    <Group component="nav" aria-label="Pages" gap="xs" justify="flex-end" mt="sm">
+      <Button variant="default" size="xs" disabled={place === undefined} onClick={() => change({ [name]: undefined })}>Newest</Button>
+      <Button variant="default" size="xs" disabled={next === undefined} onClick={() => change({ [name]: next })}>Older</Button>
+    </Group>
   );
 }

@@ -16,6 +16,10 @@ export interface Chart<Figure extends string> {
   note: string;
   format: (value: number | null | undefined) => string;
   lines: { figure: Figure; label: string; colour: string }[];
+  /** A sample in which this figure is 1 gets a grey band, and the legend has the figure's name. */
+  mark?: Figure;
+  /** Its times need a date. */
+  spansDays?: boolean;
 }
 
 /** The distances between lines of the grid that are round in these units. */
@@ -56,24 +60,36 @@ function Canvas({ options, data, width, height, label }: {
   return <div ref={box} role="img" aria-label={label} className="plot" style={{ minHeight: height }} />;
 }
 
-function optionsOf<Figure extends string>({ lines, format }: Chart<Figure>): Partial<uPlot.Options> {
+/** A tick at midnight stands for its day. */
+function tickText(at: number, step: number, spansDays: boolean): string {
+  const time = local(1000 * at);
+  return spansDays && time.endsWith('00:00:00') ? time.slice(5, 10) : time.slice(11, step < 60 ? 19 : 16);
+}
+
+const bandsOf = (label: string): uPlot.Series => ({
+  label, scale: 'mark', width: 0, points: { show: false }, paths: uPlot.paths.bars?.({ size: [1, Infinity] }), stroke: () => tint('gray'), fill: () => `${tint('gray')}40`,
+  class: 'band', value: (plot, value, series, i) => ((i === null ? plot.data[series]?.at(-1) : value) ? 'yes' : 'no'),
+});
+
+function optionsOf<Figure extends string>({ lines, format, mark, spansDays = false }: Chart<Figure>): Partial<uPlot.Options> {
   const axis = { stroke: () => css('--mantine-color-dimmed'), font: '11px system-ui', ticks: { show: false } };
   return {
     padding: [8, 24, 0, 0],
     cursor: { y: false, drag: { x: false }, sync: { key: 'time' } },
-    scales: { y: { range: fromZero } },
+    scales: { y: { range: fromZero }, mark: { range: [0, 1] } },
     axes: [
-      { ...axis, size: 26, space: 72, grid: { show: false }, values: (_, ticks, __, ___, step) => ticks.map((at) => local(1000 * at).slice(11, step < 60 ? 19 : 16)) },
+      { ...axis, size: 26, space: 72, grid: { show: false }, values: (_, ticks, __, ___, step) => ticks.map((at) => tickText(at, step, spansDays)) },
       { ...axis, size: 56, ...STEPS.has(format) && { incrs: STEPS.get(format) }, grid: { stroke: () => css('--line'), width: 1 }, values: (_, ticks) => ticks.map(format) },
     ],
 
     // Without a cursor, the legend has the newest values.
     series: [
-      { label: 'at', class: 'moment', value: (plot, at, _, i) => local(1000 * (i === null ? plot.data[0].at(-1) ?? 0 : at)).slice(11) },
+      { label: 'at', class: 'moment', value: (plot, at, _, i) => local(1000 * (i === null ? plot.data[0].at(-1) ?? 0 : at)).slice(...spansDays ? [5, 16] : [11]) },
       ...lines.map(({ label, colour }, n): uPlot.Series => ({
         label, width: 1.5, points: LONE_POINTS, stroke: () => tint(colour), fill: n === 0 ? () => `${tint(colour)}1c` : undefined,
         value: (plot, value, series, i) => format(i === null ? plot.data[series]?.at(-1) : value),
       })),
+      ...mark ? [bandsOf(mark)] : [],
     ],
   };
 }
@@ -81,8 +97,10 @@ function optionsOf<Figure extends string>({ lines, format }: Chart<Figure>): Par
 export function Plot<Figure extends string>({ chart, samples }: { chart: Chart<Figure>; samples: Sample<Figure>[] }): ReactElement {
   const { ref, width } = useElementSize<HTMLDivElement>();
   const options = useMemo(() => optionsOf(chart), [chart]);
-  const data = useMemo<uPlot.AlignedData>(
-    () => [samples.map((sample) => sample.at), ...chart.lines.map(({ figure }) => samples.map((sample) => sample[figure]))], [chart, samples]);
+  const data = useMemo<uPlot.AlignedData>(() => {
+    const figures = [...chart.lines.map(({ figure }) => figure), ...chart.mark ? [chart.mark] : []];
+    return [samples.map((sample) => sample.at), ...figures.map((figure) => samples.map((sample) => sample[figure]))];
+  }, [chart, samples]);
   const known = samples.some((sample) => chart.lines.some(({ figure }) => sample[figure] !== null));
   const tooFew = useIsStandby() ? 'A standby records no history' : 'Not enough history yet';
   const blank = samples.length < 2 ? tooFew : !known && 'Nothing was recorded in this period';

@@ -35,8 +35,8 @@ function HowToKeep({ queue }: { queue?: string }): ReactElement {
     <>
       <Text size="sm" mb="xs">
         {queue === undefined
-          ? 'A queue keeps no finished jobs unless you tell it to.'
-          : 'This queue keeps no finished jobs, so they cannot be searched or run again.'}
+          ? 'A queue keeps no payloads of finished jobs unless you tell it to.'
+          : 'This queue keeps no payloads of finished jobs, so they cannot be searched or run again.'}
         {' '}To keep them from now on, set
         its {queue === undefined
           ? 'option consumed_retention'

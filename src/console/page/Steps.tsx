@@ -9,7 +9,7 @@ import { ActionDialog, useDialog } from './ActionDialog';
 import { useRead } from './api';
 import { faultOf, PayloadField } from './dialogs';
 import { count, duration, local, plural } from './format';
-import { Loaded, Name, Panel, Time, WhyNot } from './parts';
+import { Loaded, Moment, Name, Panel, Time, WhyNot } from './parts';
 import { pauseNote } from './pauses';
 import { useParams } from './routes';
 
@@ -93,22 +93,17 @@ function Course({ record }: { record: TimelineRecord }): ReactElement {
 
 function Entry({ record, previous }: { record: TimelineRecord; previous?: TimelineRecord }): ReactElement {
   const { kind, name, state, result, recorded_at, failed_at, events } = record;
-  const [day, time] = local(recorded_at).split(' ');
   const colour = COLOURS[state] ?? 'gray';
   return (
-    <li>
-      <time dateTime={recorded_at} title={recorded_at}>{time}{day !== (previous && local(previous.recorded_at).split(' ')[0]) && <small> {day}</small>}</time>
-      <i style={{ background: `var(--mantine-color-${colour}-6)` }} />
-      <div>
-        <div className="titled">
-          <span><span className="faint">{kind === 'any' ? 'event' : kind}</span> <Names names={events ?? [name]} /></span>
-          {state !== 'done' && <Badge color={colour}>{state}</Badge>}
-          <Course record={record} />
-        </div>
-        {failed_at !== null && <bdi className="alarming mono prose"><span className="faint">{local(failed_at)}</span> {errorOf(record) || 'The try has failed.'}</bdi>}
-        {result !== null && result !== 'null' && <bdi className="mono clipped" title={result}>{result}</bdi>}
+    <Moment at={recorded_at} after={previous?.recorded_at} colour={colour}>
+      <div className="titled">
+        <span><span className="faint">{kind === 'any' ? 'event' : kind}</span> <Names names={events ?? [name]} /></span>
+        {state !== 'done' && <Badge color={colour}>{state}</Badge>}
+        <Course record={record} />
       </div>
-    </li>
+      {failed_at !== null && <bdi className="alarming mono prose"><span className="faint">{local(failed_at)}</span> {errorOf(record) || 'The try has failed.'}</bdi>}
+      {result !== null && result !== 'null' && <bdi className="mono clipped" title={result}>{result}</bdi>}
+    </Moment>
   );
 }
 

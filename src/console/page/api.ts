@@ -97,7 +97,7 @@ export function useRead<Name extends keyof Reads>(name: Name, params: Params = {
   return useRepeated([name, params], (get) => get(name, params), leastMs);
 }
 
-/** A standby has the primary's messages and leases, but not its sessions, traces and history. */
+/** A standby has the primary's messages and leases, but not its sessions and past figures. */
 export const useIsStandby = (): boolean => useRead('status', {}, 10_000).data?.read_only === 'standby';
 
 /**

@@ -9,6 +9,7 @@ const small = new Intl.NumberFormat('en', { maximumSignificantDigits: 2 });
 
 export const count = (n: Figure): string => (n == null ? NOTHING : whole.format(n));
 export const short = (n: Figure): string => (n == null ? NOTHING : (n < 100 ? small : brief).format(n));
+export const percent = (share: Figure): string => (share == null ? NOTHING : `${short(100 * share)}%`);
 export const plural = (n: number, noun: string): string => `${count(n)} ${noun}${n === 1 ? '' : 's'}`;
 export const partOf = (shown: number, total: number, noun: string): string => `${shown < total ? `${count(shown)} of ` : ''}${plural(total, noun)}`;
 

@@ -3,7 +3,7 @@ import { Alert, Badge, Button, Group, Paper, Skeleton, Stack, Text, Title } from
 import { createContext, use, useId, useRef } from 'react';
 import type { ReactElement, ReactNode } from 'react';
 import { Link } from 'wouter';
-import type { HitState, Problem } from '../common/answers';
+import type { End, HitState, Problem } from '../common/answers';
 import type { State } from '../common/requests';
 import { useRead } from './api';
 import type { Failure, Read } from './api';
@@ -23,8 +23,17 @@ export function StateBadge({ state }: { state: State }): ReactElement {
   return <Badge color={STATES[state].colour}>{state}</Badge>;
 }
 
+export const ENDS: Record<End, { colour: string; meaning: string }> = {
+  done: { colour: 'teal', meaning: 'No group waits for this message any more.' },
+  failed: { colour: 'yellow', meaning: 'The message has failed for good, and has no dead letter any more.' },
+  expired: { colour: 'yellow', meaning: 'Its time to live ended before it was done.' },
+  deleted: { colour: 'yellow', meaning: 'The message was deleted before it was done.' },
+  replaced: { colour: 'yellow', meaning: 'A later push has replaced the message before it was done.' },
+  finished: { colour: 'gray', meaning: 'No group waits for this message any more. Nothing tells whether it was done or removed.' },
+};
+
 export function HitBadge({ state }: { state: HitState }): ReactElement {
-  return state === 'done' || state === 'finished' ? <Badge color={state === 'done' ? 'teal' : 'gray'}>{state}</Badge> : <StateBadge state={state} />;
+  return <Badge color={{ ...STATES, ...ENDS }[state].colour}>{state}</Badge>;
 }
 
 export function Panel({ title, note, tools, children }: { title: string; note?: ReactNode; tools?: ReactNode; children: ReactNode }): ReactElement {
@@ -111,6 +120,18 @@ export const Tick = createContext(0);
 export function Time({ at, none = '–' }: { at: string | null; none?: string }): ReactElement {
   use(Tick);
   return at === null ? <span className="faint">{none}</span> : <time dateTime={at} title={local(at)}>{relative(at, Date.now())}</time>;
+}
+
+/** An entry of a list with the class `timeline`. It shows its day if the entry before it, at the time `after`, has another. */
+export function Moment({ at, after, colour, children }: { at: string; after?: string; colour: string; children: ReactNode }): ReactElement {
+  const [day, time] = local(at).split(' ');
+  return (
+    <li>
+      <time dateTime={at} title={at}>{time}{day !== (after && local(after).split(' ')[0]) && <small> {day}</small>}</time>
+      <i style={{ background: `var(--mantine-color-${colour}-6)` }} />
+      <div>{children}</div>
+    </li>
+  );
 }
 
 /** The time of a death. In a queue with very many dead letters, the server looks for it only if the address has `deaths`. */

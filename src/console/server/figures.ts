@@ -3,6 +3,7 @@ import { PAGE_ROWS, SHORT_PAGE_ROWS, SUMMARY_ROWS } from '../common/answers';
 import type { Duties, Finding, Group, Health, Keys, Lease, Queue, QueueSummary, Rates, Reads, Resources } from '../common/answers';
 import type { Transaction } from './database';
 import { looksIn } from './messages';
+import { hasHistory } from './past';
 import { Trouble } from './problem';
 import { paged, sql } from './sql';
 import { hasLiveHolder, namedLeases } from './work';
@@ -48,7 +49,7 @@ export async function queues(tx: Transaction, meter: Meter): Promise<QueueSummar
 
 export async function queue(tx: Transaction, meter: Meter, name: string): Promise<Queue> {
   const { qlog } = tx;
-  const [row] = await tx.rows<Omit<Queue, 'rates' | 'groups' | 'paused_groups' | 'may'> & Rates & Record<'look' | 'reads_all' | 'push' | 'pop' | 'manage', boolean>>(sql`
+  const [row] = await tx.rows<Omit<Queue, 'rates' | 'groups' | 'paused_groups' | 'has_history' | 'may'> & Rates & Record<'look' | 'reads_all' | 'push' | 'pop' | 'manage', boolean>>(sql`
     SELECT queue, depth, ready, blocked, leased, delayed, dead, live_bytes, oldest_ready_age AS oldest, pushed, acked, nacked + expired AS failed,
       paused, partitions, owner::text, options, pg_has_role('pg_read_all_data', 'USAGE') AS reads_all, ${qlog}.has_queue_privilege(queue, 'push') AS push,
       ${qlog}.has_queue_privilege(queue, 'pop') AS pop, ${qlog}.has_queue_privilege(queue, 'manage') AS manage, ${looksIn(tx)} AS look
@@ -73,6 +74,7 @@ export async function queue(tx: Transaction, meter: Meter, name: string): Promis
     paused_groups: groups.filter((group) => group.paused).length,
     oldest: ages.length > 0 ? Math.max(...ages) : row.oldest,
     rates: meter.rates(name, { pushed, acked, failed }),
+    has_history: hasHistory(tx),
     may: { look, read: pop || reads_all, push: push && writable, pop: pop && writable, manage: manage && writable },
   };
 }

@@ -18,26 +18,27 @@ async function asRole(role, setup) {
 
 run({
   async 'a job is green only if every group has done it'() {
-    await sql(`SELECT queue_create('jobs', '${KEEP}'), queue_subscribe('jobs', 'audit'), queue_create('traced', '{"trace_every": 1}'), queue_subscribe('traced', 'audit')`);
+    await sql(`SELECT queue_create('jobs', '${KEEP}'), queue_subscribe('jobs', 'audit'), queue_create('recorded'), queue_subscribe('recorded', 'audit')`);
+    await sql("SELECT queue_set('jobs', 'history', false)");
     const ids = [];
-    for (const [queue, payload] of [['jobs', '"job half"'], ['jobs', '"job whole"'], ['traced', '1']]) ids.push(await sql('SELECT queue_push($1::text, $2::text)', queue, payload));
-    const [half, whole, traced] = ids;
-    for (const queue of ['jobs', 'traced']) await kill(queue, 1, 'bad', 'audit');
+    for (const [queue, payload] of [['jobs', '"job half"'], ['jobs', '"job whole"'], ['recorded', '1']]) ids.push(await sql('SELECT queue_push($1::text, $2::text)', queue, payload));
+    const [half, whole, recorded] = ids;
+    for (const queue of ['jobs', 'recorded']) await kill(queue, 1, 'bad', 'audit');
     for (const group of ['', '', 'audit']) await ack('jobs', group);
-    await sql("SELECT queue_ack(lease_id) FROM queue_pop('traced')");
-    await sql("SELECT queue_purge_dead('jobs', 'audit'), queue_purge_dead('traced', 'audit')");
+    await sql("SELECT queue_ack(lease_id) FROM queue_pop('recorded')");
+    await sql("SELECT queue_purge_dead('jobs', 'audit'), queue_purge_dead('recorded', 'audit')");
 
     const page = await open('search', { text: 'job' });
     await shows(rows(page, 'Search by payload'), /^done "job whole" [^/]*\/ finished "job half" [^/]*$/);
     await go(page, 'find', { text: half });
     await shows(rows(page, 'Find a job'), /^done jobs default [^/]*\/ finished jobs audit [^/]*$/);
-    for (const [queue, id, badge] of [['jobs', half, 'finished'], ['traced', traced, '(failed|cancelled)']]) {
+    for (const [queue, id, badge] of [['jobs', half, 'finished'], ['recorded', recorded, '(failed|deleted)']]) {
       await go(page, 'message', { queue, id });
       await shows(panel(page, 'State'), new RegExp(`${id} ${badge} .* known to be done only in the group default`));
-      assert.equal(await green(page).count(), 0);
+      assert.equal(await green(panel(page, 'State')).count(), 0);
     }
     await go(page, 'message', { queue: 'jobs', id: whole });
-    await shows(green(panel(page, 'State')), 'finished');
+    await shows(green(panel(page, 'State')), 'done');
     await go(page, '');
     await shows(panel(page, '2 queues'), /Run times count only the jobs that have succeeded/);
   },
@@ -79,7 +80,7 @@ run({
     await kill('jobs', 1, 'bad');
     await sql(`SELECT queue_push('jobs', '"spaced"', dedup_id => 'order 8 ')`);
     const page = await open('find');
-    for (const [text, wanted] of [[finished, 'finished jobs "old"'], ['order 7 ', 'dead jobs "bad"'], ['order 8 ', 'ready jobs "spaced"']]) {
+    for (const [text, wanted] of [[finished, /^done jobs "old" [^/]*$/], ['order 7 ', 'dead jobs "bad"'], ['order 8 ', 'ready jobs "spaced"']]) {
       await go(page, 'find', { text });
       await shows(rows(page, 'Find a job'), wanted);
     }

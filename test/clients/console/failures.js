@@ -145,7 +145,7 @@ run({
     for (const group of ['', 'audit', '', 'audit']) await finish('mail', group);
 
     const page = await open('finished', { queue: 'plain' });
-    await shows(panel(page, 'Search by payload'), /keeps no finished jobs/);
+    await shows(panel(page, 'Search by payload'), /keeps no payloads of finished jobs/);
     await sql(await page.getByLabel('SQL that keeps finished jobs').innerText());
     assert.equal((await at.api('kept?queue=plain&text=1')).answer.queues.searched, 1);
     await sql("SELECT queue_reset('plain', 'consumed_retention')");

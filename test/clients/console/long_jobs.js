@@ -130,7 +130,7 @@ run({
     await confirm(page, 'Send', /Nothing was changed, because the job already has an event of this name/);
 
     await sql("SELECT job_ack($1::bigint, $2::uuid, '1'), job_keep_steps($1, $2)", job.lease(), job.id);
-    await comesToShow(panel(page, 'State'), /finished/);
+    await comesToShow(panel(page, 'State'), /done No group waits/);
     await comesToShow(panel(page, 'Steps'), /^Steps 5 records, the oldest first [\d:]+ .*step ship 2 tries.*Refused.*lost came first/);
   },
 

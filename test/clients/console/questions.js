@@ -239,7 +239,7 @@ run({
     }
     await go(page, 'find', { text: id, queue: 'items' });
     await shows(page.locator('main'), /No job was found/);
-    for (const [view, title] of [['finished', 'Finished jobs'], ['flows', 'Flows']]) {
+    for (const [view, title] of [['finished', 'Results'], ['flows', 'Flows']]) {
       await go(page, view, { queue: 'items' });
       await shows(panel(page, title), /CREATE EXTENSION qlog_jobs/);
     }
@@ -278,9 +278,9 @@ run({
 
     const page = await open('finished', { queue }, { at: await startConsole(['--read-only']), viewport: { width: 360, height: 700 } });
     await shows(panel(page, 'In progress'), containing('1 running job', odd('p')));
-    await shows(excerpts(panel(page, 'Finished jobs')), /^\[52, .* \[3, [^/]*$/);
-    await button(page, 'Older').click();
-    await shows(excerpts(panel(page, 'Finished jobs')), `[2, "${odd('r')}"] / [1, "${odd('r')}"]`);
+    await shows(excerpts(panel(page, 'Results')), /^\[52, .* \[3, [^/]*$/);
+    await button(panel(page, 'Results'), 'Older').click();
+    await shows(excerpts(panel(page, 'Results')), `[2, "${odd('r')}"] / [1, "${odd('r')}"]`);
     await go(page, 'find', { text: id });
     await shows(page.locator('tbody tr'), /^done jobs/);
     await excerpts(page).click();

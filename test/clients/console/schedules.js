@@ -47,7 +47,7 @@ run({
     await shows(rows(page, 'Schedules').filter({ has: page.locator('.mantine-Badge-root[style*=teal]') }), /^healthy nightly good [^/]*$/);
     await shows(rows(page, 'Handlers').first(), /^held orphans .*lost/);
     await rows(page, 'Schedules').filter({ hasText: 'good' }).locator('a:has(time)').click();
-    await shows(panel(page, 'State'), /A tick of the schedule good finished No group waits/);
+    await shows(panel(page, 'State'), /A tick of the schedule good done No group waits/);
 
     await go(page, 'queue', { queue: 'nightly' });
     await shows(rows(page, 'Handlers'), /^idle default group public.divide\(jsonb\)[^/]*$/);

@@ -45,7 +45,7 @@ run({
     await button(page, 'Cancel job').click();
     await shows(page.getByRole('dialog').getByRole('button'), 'Go back / Cancel 1 message');
     await confirm(page, 'Cancel 1 message', /1 message was cancelled/);
-    await shows(badges(panel(page, 'State'), 'gray'), 'finished');
+    await shows(badges(panel(page, 'State'), 'yellow'), 'deleted');
     await go(page, 'handlers');
     await shows(rows(page, 'Schedules'), /^ended nightly daily .* may have been cancelled.* ended /);
     assert.equal(await badges(page, 'teal').count(), 0);
@@ -75,17 +75,16 @@ run({
     await becomes(judged, ['acked done false', 'buried done true', 'deleted done true', 'dropped done true', 'proven done false', 'purged done true']);
   },
 
-  async 'a trace tells a cancelled job from one that was done'() {
-    await sql(`SELECT queue_create('jobs', '{"trace_every": 1}')`);
+  async 'the history tells a cancelled job from one that was done'() {
     await fill('jobs', 1, 2);
     const [done, cancelled] = [await idOf('1'), await idOf('2')];
     await ack('jobs');
     await sql('DELETE FROM qlog_messages');
 
     const page = await open('message', { queue: 'jobs', id: done });
-    await shows(badges(panel(page, 'State'), 'teal'), 'finished');
+    await shows(badges(panel(page, 'State'), 'teal'), 'done');
     await go(page, 'message', { queue: 'jobs', id: cancelled });
-    await shows(badges(panel(page, 'State'), 'yellow'), 'cancelled');
+    await shows(badges(panel(page, 'State'), 'yellow'), 'deleted');
   },
 
   async 'a flow is green only if all its members were done'() {

@@ -54,6 +54,7 @@ run({
     await shows(panel(page, 'State'), /dead 2 attempts.*Last error invalid input syntax for type numeric: "12,50"/);
     await shows(panel(page, 'Details'), /Key bob.*Dedup id once/);
     await shows(page.getByLabel('Headers as text'), '{ "source": "till" }');
+    await shows(panel(page, 'History'), /pushed.*failed attempt 1.*invalid input syntax.*failed attempt 2.*dead/);
     await comesToShow(panel(page, 'Trace'), /pushed.*delivered.*attempt 1.*nacked.*invalid input syntax.*delivered.*attempt 2.*dead/);
 
     await button(page, 'Correct and run').click();
@@ -70,7 +71,7 @@ run({
     await sql('CALL work_off()');
     assert.equal(await sql('SELECT * FROM invoice ORDER BY id'), '1|5|ann| 9007199254740993|12.50|bob|till');
     assert.equal(await sql('SELECT depth, dead FROM qlog_stat_queues'), '0|0');
-    await comesToShow(panel(page, 'State'), /finished/);
+    await comesToShow(panel(page, 'State'), /done No group waits/);
   },
 
   async 'queues are sorted, searched and paged, and the address keeps all that'() {
@@ -265,6 +266,7 @@ run({
     await has(page.locator('tbody'), JSON.stringify(odd('p')), error, key, group);
     await excerpts(page).click();
     await has(page.locator('main'), JSON.stringify(odd('p')), JSON.stringify(odd('h')), odd('d'));
+    await has(panel(page, 'History'), error, group);
     await has(panel(page, 'Trace'), error, group);
     await page.goBack();
 
