@@ -136,7 +136,7 @@ archive_load(uint8 *room)
 	(void) io->list(io->context, QLOG_PAST_DIRECTORY, archive_adopt_file, inventory);
 	qsort(inventory->files, inventory->nfiles, sizeof(QcPastFile), archive_compare_files);
 	is_new = status == QC_MISSING && inventory->nfiles == 0;
-	inventory->saved_at = is_new ? 0 : qlog_now();
+	inventory->saved_at = inventory->filed_at = is_new ? 0 : qlog_now();
 	inventory->gaps[inventory->ngaps++] = (QcPastGap) {is_new ? QC_GAP_NOT_BEGUN : QC_GAP_UNREADABLE, QC_PAST_ALL_QUEUES, PG_INT64_MIN, qlog_now()};
 }
 

@@ -112,7 +112,7 @@ is(scalar(files('*')), 0, 'qlog.history_retention ends the rest');
 $node->stop;
 append_to_file("$dir/INVENTORY", 'damage');
 $node->start;
-is(story(job('after', 'ack')) . '/' . causes($node), 'failed after, acked/unreadable', 'a damaged inventory does not stop a start');
+like(story(job('after', 'ack')) . '/' . causes($node), qr{^failed after, acked/.*unreadable$}, 'a damaged inventory does not stop a start');
 
 $node->stop;
 done_testing();

@@ -50,10 +50,10 @@ QlogRelease::install($node, $_) foreach QlogRelease::names();
 my $today = $node->sql($members);
 is(scalar(() = $today =~ /^cast /mg), 44, 'there are 44 casts');
 
-my $for_keys_and_groups = qr/^(?:queue_(?:pause|resume|set|reset|seek|unsubscribe)|qlog_queues|qlog_stat_consumer_groups) \d+\n/m;
+my $for_keys_and_groups = qr/^(?:queue_(?:history|pause|resume|set|reset|seek|unsubscribe)|qlog_queues|qlog_stat_consumer_groups) \d+\n/m;
 is(join('', $today =~ /$for_keys_and_groups/g),
-	"qlog_queues 2\nqlog_stat_consumer_groups 2\nqueue_pause 3\nqueue_reset 2\nqueue_resume 3\nqueue_seek 3\nqueue_set 4\nqueue_unsubscribe 2\n",
-	'the forms for keys and for consumer groups');
+	"qlog_queues 2\nqlog_stat_consumer_groups 2\nqueue_history 2\nqueue_pause 3\nqueue_reset 2\nqueue_resume 3\nqueue_seek 3\nqueue_set 4\nqueue_unsubscribe 2\n",
+	'the forms for keys, for consumer groups and for the history');
 is($today =~ s/$for_keys_and_groups//gr, $node->safe_psql('1.1', $members) =~ s/$for_keys_and_groups//gr,
 	'the other overloads, the types and the casts are those of 1.1');
 
