@@ -151,7 +151,7 @@ seed_rows(uint8_t first, uint8_t n)
 	for (uint8_t i = first; i < first + n; i++)
 	{
 		QcPastRow	row = {.kind = i % QC_PAST_KINDS, .flags = i % 8, .queue = 1, .at = 1000 + i, .popped_at = 900, .worker = name, .group = name,
-		.text = i & QC_PAST_HAD_TEXT ? name : (QcStr) {0}, .id = {1, [15] = i}, .dedup = i % 2, .attempt = i % 3, .partition = name};
+			.text = i & QC_PAST_HAD_TEXT ? name : (QcStr) {0}, .id = {1,[15] = i}, .dedup = i % 2, .attempt = i % 3, .partition = name};
 
 		FUZZ_CHECK(qc_past_builder_add(&builder, &row));
 	}

@@ -91,7 +91,7 @@ qc_past_inventory_put(uint8_t out[QC_PAST_INVENTORY_MAX], const QcPastInventory 
 {
 	uint64_t	head[] = {inventory->is_stopped, (uint64_t) inventory->saved_at, (uint64_t) inventory->filed_at, (uint64_t) inventory->forgotten,
 		inventory->last_number,
-	inventory->converted, inventory->tentative, inventory->ngaps, inventory->nfiles};
+		inventory->converted, inventory->tentative, inventory->ngaps, inventory->nfiles};
 	uint8_t    *at = inventory_put_numbers(out + HEAD_SIZE, head, sizeof(head));
 
 	for (const QcPastGap *gap = inventory->gaps; gap < inventory->gaps + inventory->ngaps; gap++)
@@ -103,7 +103,7 @@ qc_past_inventory_put(uint8_t out[QC_PAST_INVENTORY_MAX], const QcPastInventory 
 	for (const QcPastFile *file = inventory->files; file < inventory->files + inventory->nfiles; file++)
 	{
 		uint64_t	fields[] = {file->number, (uint64_t) file->opened_at, file->series, file->is_closed, file->bytes, file->counted,
-		file->ncells, file->kinds, file->queues, (uint64_t) file->oldest, (uint64_t) file->newest};
+			file->ncells, file->kinds, file->queues, (uint64_t) file->oldest, (uint64_t) file->newest};
 
 		at = inventory_put_numbers(at, fields, sizeof(fields));
 	}

@@ -21,7 +21,8 @@
 typedef enum QcPastSeries
 {
 	QC_SERIES_ROWS,
-	QC_SERIES_BUSY,				/* the everyday rows of busy queues, which must not push out all others */
+	QC_SERIES_BUSY,				/* the everyday rows of busy queues, which must not push out all
+								 * others */
 	QC_SERIES_TEXTS,			/* a copy of each row that has a text, with that text */
 	QC_SERIES_TOTALS,
 	QC_SERIES
@@ -84,7 +85,8 @@ typedef struct QcPastInventory
 	int64_t		forgotten;		/* rows up to this time were deleted for their age */
 	uint64_t	last_number;	/* of a file */
 	uint64_t	converted;		/* the last file of older releases' traces that is converted */
-	uint64_t	tentative;		/* files from this number on belong to an unfinished conversion, unless it is 0 */
+	uint64_t	tentative;		/* files from this number on belong to an unfinished conversion,
+								 * unless it is 0 */
 	uint32_t	ngaps;
 	uint32_t	nfiles;
 	QcPastGap	gaps[QC_PAST_GAPS_MAX];

@@ -9,7 +9,8 @@
 #include "core/past/varint.h"
 
 #define STEP_BITS	3
-#define STEPS		(1 << STEP_BITS)	/* buckets of a power of two; smaller times each have their own */
+#define STEPS		(1 << STEP_BITS)	/* buckets of a power of two; smaller times each have their
+										 * own */
 
 static_assert(QC_OUTCOME_NONE <= QC_TALLY_FIRST_BUCKET, "each outcome has a slot");
 

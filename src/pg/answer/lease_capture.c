@@ -12,7 +12,8 @@
 /* The ids that the session knows. They are in the order of delivery, as the selected messages are. */
 typedef struct KnownIds
 {
-	const QlogLeasedId **named; /* if the answer names its messages: these include all selected ones */
+	const QlogLeasedId **named; /* if the answer names its messages: these include all selected
+								 * ones */
 	const QlogLeasedId *next;	/* otherwise */
 	const QlogLeasedId *end;
 } KnownIds;

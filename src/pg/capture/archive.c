@@ -294,7 +294,10 @@ archive_follow_inventory(QcPastInventory *inventory, const QcPastChange *change,
 		io->list(io->context, QLOG_TRACES_DIRECTORY, archive_clear_file, &(Clearing) {.directory = QLOG_TRACES_DIRECTORY}) == 0)
 		(void) io->remove_directory(io->context, QLOG_TRACES_DIRECTORY);
 
-	/* The deletions may have made room. An outdated inventory would hide gaps, so it is better to have none. */
+	/*
+	 * The deletions may have made room. An outdated inventory would hide gaps, so it is better to
+	 * have none.
+	 */
 	if (rc != 0 && (rc = archive_replace_inventory(change)) != 0)
 		(void) io->unlink(io->context, INVENTORY_PATH);
 	*err = unlisted.err;

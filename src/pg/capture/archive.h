@@ -14,7 +14,8 @@
 
 #define QLOG_PAST_DIRECTORY		"past"
 #define QLOG_TRACES_DIRECTORY	"traces"	/* of releases before 4.0 */
-#define QLOG_ALL_CONVERTED		PG_UINT64_MAX	/* QcPastInventory.converted, once that directory may go */
+#define QLOG_ALL_CONVERTED		PG_UINT64_MAX	/* QcPastInventory.converted, once that directory
+												 * may go */
 
 extern Size qlog_archive_size(void);
 extern void qlog_archive_init(void *block, bool fresh);

@@ -10,7 +10,8 @@
 #include "pg/shared/shmem.h"
 
 #define HOLD_BYTES		((Size) 64 * 1024)	/* that one hold of the lock appends */
-#define EVERYDAY_ROOM	(QLOG_BUFFER_SIZE / 4 * 3)	/* a flood of successes must not push out the failures */
+#define EVERYDAY_ROOM	(QLOG_BUFFER_SIZE / 4 * 3)	/* a flood of successes must not push out the
+													 * failures */
 
 /* The buffer. */
 typedef struct SharedBuffer

@@ -22,7 +22,8 @@ typedef struct QlogBufferFigures
 	uint64		head;
 	uint64		rows;			/* captured, including the dropped ones */
 	uint64		dropped;
-	QcPastGap	lost;			/* the dropped rows that the inventory does not know yet; `queues` is 0 if there are none */
+	QcPastGap	lost;			/* the dropped rows that the inventory does not know yet; `queues`
+								 * is 0 if there are none */
 } QlogBufferFigures;
 
 extern Size qlog_buffer_size(void);

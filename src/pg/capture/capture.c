@@ -157,11 +157,11 @@ capture_describe(const QlogEvent *event, bool is_listed, bool has_contexts)
 	*head = (QlogRecord)
 	{
 		.subxact = event->is_at_commit ? GetCurrentSubTransactionId() : InvalidSubTransactionId,
-			.queue = event->queue.past_id, .log = event->queue.log, .lease = event->lease, .popped_at = event->popped_at,
-			.removed = event->removed, .trace_every = event->queue.trace_every, .role = event->is_by_session ? GetSessionUserId() : event->role,
-			.kind = (uint8) event->kind, .cause = event->cause, .is_listed = is_listed, .has_contexts = has_contexts,
-			.lengths = {[QLOG_RECORD_APPLICATION] = QLOG_NO_STRING, [QLOG_RECORD_CLIENT] = QLOG_NO_STRING}
+		.queue = event->queue.past_id, .log = event->queue.log, .lease = event->lease, .popped_at = event->popped_at,
+		.removed = event->removed, .trace_every = event->queue.trace_every, .role = event->is_by_session ? GetSessionUserId() : event->role,
+		.kind = (uint8) event->kind, .cause = event->cause, .is_listed = is_listed, .has_contexts = has_contexts
 	};
+	head->lengths[QLOG_RECORD_APPLICATION] = head->lengths[QLOG_RECORD_CLIENT] = QLOG_NO_STRING;
 	at = capture_put_string(at, QLOG_RECORD_WORKER, event->is_by_session ? capture_c_string(application_name) : event->worker, QC_PAST_NAME_MAX);
 	at = capture_put_string(at, QLOG_RECORD_GROUP, event->group, QC_PAST_NAME_MAX);
 	at = capture_put_string(at, QLOG_RECORD_TEXT, event->text.len == 0 ? (QcStr) {0} : event->text, QC_PAST_TEXT_MAX);

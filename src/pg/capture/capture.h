@@ -53,7 +53,7 @@ typedef struct QlogEvent
 	uint64		removed;
 	QcStr		worker;
 	QcStr		group;
-	QcStr		text;
+	QcStr text;
 } QlogEvent;
 
 /* A job of an event. */

@@ -15,7 +15,8 @@ typedef struct Leaving
 {
 	const QcLease *lease;
 	QlogEvent	event;
-	bool		has_begun;		/* the event is the one that has begun last, or its queue has no use for it */
+	bool		has_begun;		/* the event is the one that has begun last, or its queue has no
+								 * use for it */
 	bool		is_wanted;
 
 	/* Of the previous flight. */

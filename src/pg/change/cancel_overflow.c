@@ -67,7 +67,7 @@ overflow_put_postponed(const QlogFinish *request, QcPartition *partition, QcWrit
 
 	qc_finish_holders(qlog_state, partition, request->position, &found);
 	for (const QcHolder *holder = found.holders; holder < found.holders + found.n; holder++)
-		{
+	{
 		if (holder->group->id == request->group && holder->flight != NULL && qc_flight_postponed(holder->flight, qlog_now()))
 			waiting = holder;
 	}

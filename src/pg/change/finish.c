@@ -218,7 +218,7 @@ finish_letter(const QlogQueue *queue, QlogName name, const QlogCopy *copy, int64
 	else
 		qlog_push_notify(queue, name);
 	message.flags &= (uint8) ~(QC_FRAME_DEAD | QC_FRAME_ROUTE | QC_FRAME_IMPORTED);
-	if (copy->ngroups > 1 && group.text != NULL)
+	if (copy->ngroups > 1 && group.text !=NULL)
 	{
 		message.flags |= QC_FRAME_ROUTE;
 		message.group = (const uint8 *) group.text;
@@ -281,7 +281,7 @@ qlog_finish_locked(const QlogQueue *queue, QlogName queue_name, QlogCopy *copy, 
 		.group = (uint32) (group == QLOG_ALL_GROUPS ? copy->only : group), .command = command,
 		.addressed = copy->only != QLOG_ALL_GROUPS,
 		.dedup = finish_dedup_of(copy),
-	.is_ack = queue->options.value[QC_OPT_NUMBERED] != 0 && (copy->delivered || copy->imported)};
+		.is_ack = queue->options.value[QC_OPT_NUMBERED] != 0 && (copy->delivered || copy->imported)};
 	bool		keeps_history = due == QLOG_DELETE && finish_keeps_history(queue, copy, group);
 
 	if (due == QC_NEVER)

@@ -55,7 +55,10 @@ qlog_finish_capture(const QlogFinish *request, const QcPartition *partition, con
 	QlogEventJob job = {.partition = partition->id, .position = request->position, .id = request->id, .dedup = request->dedup};
 	QlogLeasedId leased;
 
-	/* A reschedule has a row only if it ends a delivery and puts the job off. In pgmq it is how a consumer keeps a message. */
+	/*
+	 * A reschedule has a row only if it ends a delivery and puts the job off. In pgmq it is how a
+	 * consumer keeps a message.
+	 */
 	if (event.kind == QC_PAST_POSTPONED && (lease == NULL || request->due <= qlog_now() || queue->options.value[QC_OPT_NUMBERED] != 0))
 		return;
 	if (holder != NULL)

@@ -248,7 +248,7 @@ void
 qlog_dead_capture(QcPastKind kind, const QlogQueue *queue, QlogName group, QlogDeadLetter *letter)
 {
 	QlogEvent	event = {.kind = kind, .queue = qlog_recording(queue->id, queue->log, &queue->options), .is_at_commit = true,
-	.group = qlog_event_str(group.text, group.len)};
+		.group = qlog_event_str(group.text, group.len)};
 	QlogEventJob job;
 	QlogName	partition;
 	QcMessage	message;

@@ -115,7 +115,7 @@ static void
 ttl_capture(const QlogTtl *ttl)
 {
 	QlogEvent	event = {.kind = QC_PAST_EXPIRED, .queue = qlog_recording(ttl->queue->id, ttl->queue->log, &ttl->queue->options),
-	.group = qlog_event_str(ttl->group_name.text, ttl->group_name.len)};
+		.group = qlog_event_str(ttl->group_name.text, ttl->group_name.len)};
 
 	if (!qlog_capture_begin(&event))
 		return;

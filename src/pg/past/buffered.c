@@ -35,8 +35,8 @@ buffered_begin_record(RecordWalk *walk, const QlogRecord *record)
 	walk->row = (QcPastRow)
 	{
 		.kind = record->kind, .cause = record->cause, .role = record->role, .queue = record->queue, .at = record->at,
-			.popped_at = record->popped_at, .removed = record->removed,
-			.worker = strings[QLOG_RECORD_WORKER], .group = strings[QLOG_RECORD_GROUP], .text = strings[QLOG_RECORD_TEXT]
+		.popped_at = record->popped_at, .removed = record->removed,
+		.worker = strings[QLOG_RECORD_WORKER], .group = strings[QLOG_RECORD_GROUP], .text = strings[QLOG_RECORD_TEXT]
 	};
 	walk->row.flags = (record->is_listed ? QC_PAST_LISTED : 0) | (walk->row.text.len > 0 ? QC_PAST_HAD_TEXT : 0);
 	if (record->trace_every == 0)
@@ -46,7 +46,7 @@ buffered_begin_record(RecordWalk *walk, const QlogRecord *record)
 	walk->trace = (QcPastTrace)
 	{
 		.lease = record->popped_at == 0 ? 0 : record->lease, .role = record->acting_role, .pid = record->pid,
-			.application = strings[QLOG_RECORD_APPLICATION], .client = strings[QLOG_RECORD_CLIENT]
+		.application = strings[QLOG_RECORD_APPLICATION], .client = strings[QLOG_RECORD_CLIENT]
 	};
 	walk->shows_places = walk->trace.lease != 0 || record->cause != 0;
 }
@@ -56,7 +56,7 @@ static bool
 buffered_fetch(const QlogRecord *record, uint64 partition_id, uint64 position, QcMessage *message)
 {
 	static QcRef hint;
-	QlogLocation loc = {.partition = partition_id, .position = position, .location.log = record->log};
+	QlogLocation loc = {.partition = partition_id, .position = position,.location.log = record->log};
 	QcPartition *partition;
 	int64		created_at;
 	QcError		err;

@@ -14,7 +14,10 @@ typedef struct QlogBufferedReader
 	QcPastVisitor visit;
 	void	   *context;
 
-	/* The rows that were left out, because the ids of their jobs could not be read. Both begin as zeros. */
+	/*
+	 * The rows that were left out, because the ids of their jobs could not be read. Both begin as
+	 * zeros.
+	 */
 	uint64		nlost;
 	QcPastGap	lost;
 } QlogBufferedReader;

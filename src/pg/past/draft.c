@@ -14,9 +14,11 @@
 #define FILES_OF_BOUND	256		/* so many full files make the bound */
 #define FILE_BYTES_MIN	((uint64) 16 * 1024)
 #define FILE_BYTES_MAX	(32 * MB)
-#define SPARE_SHARE		32		/* of the bound, left for the filters, the totals and the inventory that come next */
+#define SPARE_SHARE		32		/* of the bound, left for the filters, the totals and the inventory
+								 * that come next */
 #define SPARE_FILES		8
-#define SCARCE_SHARE	16		/* of the bound, which the history may take even on a disk that is nearly full */
+#define SCARCE_SHARE	16		/* of the bound, which the history may take even on a disk that is
+								 * nearly full */
 #define DISK_BLOCK		4096
 #define PAUSE_US		(10 * USECS_PER_SEC)
 #define SPAN_SHARE		8		/* of the retention, for which the gaps of evictions are joined */

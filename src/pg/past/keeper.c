@@ -14,7 +14,8 @@
 #include "pg/shared/shmem.h"
 
 #define FILING_DELAY_US		USECS_PER_SEC	/* the longest wait of a row for its block to fill */
-#define COUNTING_PAUSE_US	(2 * USECS_PER_SEC) /* between two files of totals, each of which costs some syncs */
+#define COUNTING_PAUSE_US	(2 * USECS_PER_SEC) /* between two files of totals, each of which costs
+												 * some syncs */
 #define GAP_CHECK_US		(10 * USECS_PER_SEC)
 #define IDLE_US				(60 * USECS_PER_SEC)
 

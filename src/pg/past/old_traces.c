@@ -84,7 +84,7 @@ old_file_event(const QcTraceEvent *event, const QcTraceEvent *subject)
 	row.trace = (QcPastTrace)
 	{
 		.lease = subject->lease, .position = subject->partition == 0 ? 0 : subject->position + 1, .role = event->role, .pid = event->pid,
-			.application = old_clip(event->application, QC_PAST_NAME_MAX), .client = old_clip(event->client, QC_PAST_NAME_MAX), .context = subject->context
+		.application = old_clip(event->application, QC_PAST_NAME_MAX), .client = old_clip(event->client, QC_PAST_NAME_MAX), .context = subject->context
 	};
 	qlog_filing_add(QC_SERIES_BUSY, &row);
 }

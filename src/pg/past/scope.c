@@ -43,7 +43,10 @@ past_enter_queue(QlogPastScope *scope, uint64 id)
 	queue->shows_texts = qlog_acl_reads(&listed.queue);
 	queue->name = qlog_text_datum(listed.name.text, listed.name.len);
 
-	/* A successor does not know when the first queue was created, and an uncommitted queue has no past. */
+	/*
+	 * A successor does not know when the first queue was created, and an uncommitted queue has no
+	 * past.
+	 */
 	queue->born_at = past_id != id ? PG_INT64_MIN : listed.created_at == 0 ? PG_INT64_MAX : listed.created_at;
 	queue->off_until = options->value[QC_OPT_HISTORY] == 0 ? PG_INT64_MAX : options->value[QC_OPT_HISTORY_SINCE];
 	return queue;

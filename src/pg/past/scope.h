@@ -21,7 +21,8 @@ typedef struct QlogPastQueue
 	bool		shows_texts;
 	Datum		name;
 	int64		born_at;		/* earlier gaps do not concern it */
-	int64		off_until;		/* its history is complete only after this time; 0 if it was always on */
+	int64		off_until;		/* its history is complete only after this time; 0 if it was always
+								 * on */
 } QlogPastQueue;
 
 /* The queues of one call. */

@@ -220,7 +220,7 @@ past_consider(void *context, const QcPastRow *row)
 {
 	PastSearch *search = context;
 
-	if (!past_matches(&search->query, row) || (search->is_in_texts && row->text.bytes == NULL) || !search->query.accepts(search->query.context, row))
+	if (!past_matches(&search->query, row) || (search->is_in_texts && row->text.bytes == NULL) ||!search->query.accepts(search->query.context, row))
 		return;
 	past_put(search, *row);
 	if (search->is_in_texts)

@@ -20,7 +20,8 @@ typedef struct QlogPastQuery
 	int64		since;			/* inclusive */
 	int64		until;			/* exclusive */
 	uint64		limit;			/* only the newest so many; 0 = all */
-	bool		checks_files;	/* look for damage in all files of the period, even those without such rows */
+	bool		checks_files;	/* look for damage in all files of the period, even those without
+								 * such rows */
 
 	/* The last condition. */
 	bool		(*accepts) (void *context, const QcPastRow *row);

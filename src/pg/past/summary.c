@@ -17,7 +17,8 @@
 #define SMALL_TOTALS	(16 * 1024)
 #define UNCOUNTED_MIN	((uint64) 64 * 1024)
 #define URGENT_SHARE	8		/* of the size limit */
-#define REWRITE_SHARE	8		/* the rows must be so many times larger than the totals that are written again for them */
+#define REWRITE_SHARE	8		/* the rows must be so many times larger than the totals that are
+								 * written again for them */
 
 /* What the rows of a file have in them. */
 typedef struct PastSurvey

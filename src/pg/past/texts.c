@@ -18,9 +18,11 @@
 
 #include "core/delivery/view.h"
 
-#define EARLY_SHARE 32			/* of its lifetime, by which a file goes early, so that the work ends in time */
+#define EARLY_SHARE 32			/* of its lifetime, by which a file goes early, so that the work
+								 * ends in time */
 #define SLICE_US	(USECS_PER_SEC / 10)
-#define COST_FACTOR 10			/* with a short lifetime, the passes take at most a tenth of the time */
+#define COST_FACTOR 10			/* with a short lifetime, the passes take at most a tenth of the
+								 * time */
 
 /* One slice. */
 typedef struct Carrying
@@ -28,7 +30,8 @@ typedef struct Carrying
 	int64		horizon;
 	MemoryContext context;		/* of the caller, in which the blocks wait */
 	uint64		past_id;		/* of the previous row */
-	uint64		queue;			/* that has this id now, or 0 if it has no job that could need a text */
+	uint64		queue;			/* that has this id now, or 0 if it has no job that could need a
+								 * text */
 	uint64		log;
 } Carrying;
 

@@ -23,7 +23,8 @@ typedef struct QlogTotals
 
 	HTAB	   *sums;
 	struct QlogSum *last;		/* of the previous row, or NULL if that did not count */
-	uint32		last_counts[2]; /* the places of its outcome and of its bucket; the second is PG_UINT32_MAX if it has none */
+	uint32		last_counts[2]; /* the places of its outcome and of its bucket; the second is
+								 * PG_UINT32_MAX if it has none */
 } QlogTotals;
 
 /* Add the tallies of a file of totals. Returns false if it is damaged, and then adds its gap to the inventory. */

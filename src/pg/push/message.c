@@ -155,10 +155,11 @@ qlog_delay_target(const QlogQueue *queue, QlogName queue_name, const NullableDat
 void
 qlog_push_trace_sampled(const QlogTarget *target, QcPastKind kind, const QcMessage *message, const uint8 *id)
 {
+	QlogRecording queue = {.past_id = target->past_id, .log = target->log, .trace_every = target->trace_every};
 	QlogEventJob job = qlog_event_job_of(message);
 
 	job.id = id;
-	qlog_capture_message(&(QlogEvent) {.kind = kind, .queue = {target->past_id, target->log, target->trace_every}, .is_at_commit = true}, &job, message);
+	qlog_capture_message(&(QlogEvent) {.kind = kind, .queue = queue, .is_at_commit = true}, &job, message);
 }
 
 /* Refuse the message that has just been staged if COMMIT would. Before it, there were `nops` operations. */

@@ -30,7 +30,7 @@ static inline QlogLeasedId
 qlog_leased_id(uint64 partition, uint64 position, const QcMessage *message)
 {
 	QlogLeasedId leased = {.partition = partition, .position = position, .dedup = qc_past_dedup(message),
-	.earlier_attempts = (uint32) qc_message_attempts(message, 0)};
+		.earlier_attempts = (uint32) qc_message_attempts(message, 0)};
 
 	memcpy(leased.id, message->id, QC_ID_SIZE);
 	return leased;

@@ -309,7 +309,7 @@ retention_take_step(QlogWorker *worker, QcRetainStep *step, bool *aged)
 	}
 	QLOG_STOP("retention-after-log");
 	for (uint32 i = 0; i < step->nreports; i++)
-		{
+	{
 		retention_note_unread(step->reports[i].queue, step->reports[i].unread);
 		qlog_capture_removal_in(QC_PAST_RETENTION, step->reports[i].queue, (QcStr) {0}, step->reports[i].unread);
 	}

@@ -364,7 +364,7 @@ qlog_stage_revise_rejects(void)
 		const QlogDone *done = &qlog_stage.done[i];
 
 		if (done->letter != 0 && qlog_stage_overrides_reject(done, qlog_stage.nfinishes))
-			{
+		{
 			qlog_stage_edit(done->letter - 1)->superseded = true;
 			qlog_capture_retract(done->lease, done->partition, done->first);
 		}
