@@ -166,8 +166,8 @@ add_seeds(void)
 {
 	QcTallyCount counts[] = {{3, QC_OUTCOME_ACKED}, {3, QC_TALLY_FIRST_BUCKET + 80}};
 
-	for (uint8_t kind = 0; kind < QC_PAST_KINDS; kind++)
-		seed_rows(kind, 1 + kind % 2);
+	for (int kind = 0; kind < QC_PAST_KINDS; kind++)
+		seed_rows((uint8_t) kind, (uint8_t) (1 + kind % 2));
 	seed_rows(0, 100);
 	seed(AS_TALLIES, (size_t) (qc_tally_put(encoded + 1, &(QcTally) {.hour = 7, .ncounts = 2, .queue = 1, .counts = counts}) - encoded - 1));
 	inventory.ngaps = inventory.nfiles = 2;
