@@ -140,14 +140,14 @@ seed(uint8_t mode, size_t len)
 	fuzz_seed(encoded, 1 + len);
 }
 
-/* A block of one row is not packed, so its mutations reach the decoder of rows. */
+/* A block with texts is not packed, so its mutations reach the decoder of rows. */
 static void
 seed_rows(uint8_t first, uint8_t n)
 {
 	QcStr		name = {(const uint8_t *) "name", 4};
 	uint32_t	len;
 
-	builder.keeps_texts = true;
+	builder.keeps_texts = n < QC_PAST_KINDS;
 	for (uint8_t i = first; i < first + n; i++)
 	{
 		QcPastRow	row = {.kind = i % QC_PAST_KINDS, .flags = i % 8, .queue = 1, .at = 1000 + i, .popped_at = 900, .worker = name, .group = name,

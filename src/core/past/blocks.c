@@ -15,7 +15,7 @@
 #define PACKED_MIN		256		/* a shorter body has too few repeats to pay for zstd's header */
 
 uint32_t
-qc_past_block_put(uint8_t *out, const QcPastBlock *block)
+qc_past_block_put(uint8_t *out, const QcPastBlock *block, bool may_pack)
 {
 	QcPastBlock stored = *block;
 	uint8_t    *body = out + QC_PAST_HEADER_SIZE + 8 * (size_t) block->nwords;
@@ -23,7 +23,7 @@ qc_past_block_put(uint8_t *out, const QcPastBlock *block)
 	QcWriter	w;
 
 	assert(block->nwords <= QC_PAST_WORDS_MAX && block->body_len <= QC_PAST_BODY_MAX);
-	if (block->body_len < PACKED_MIN || qc_compress(body, block->body, block->body_len, 1, &packed, NULL) != QC_OK || packed == 0)
+	if (!may_pack || block->body_len < PACKED_MIN || qc_compress(body, block->body, block->body_len, 1, &packed, NULL) != QC_OK || packed == 0)
 	{
 		memcpy(body, block->body, block->body_len);
 		packed = block->body_len;

@@ -41,8 +41,8 @@ qc_past_block_size(const QcPastBlock *block)
 	return QC_PAST_HEADER_SIZE + 8 * block->nwords + block->stored_len;
 }
 
-/* Encode a block whose body is not packed, without its checksum. Returns its size, which is at most QC_PAST_BLOCK_MAX. */
-extern uint32_t qc_past_block_put(uint8_t *out, const QcPastBlock *block);
+/* Encode a block whose body is not packed yet, without its checksum. Returns its size, which is at most QC_PAST_BLOCK_MAX. */
+extern uint32_t qc_past_block_put(uint8_t *out, const QcPastBlock *block, bool may_pack);
 
 /* Add the checksums to such blocks, which are to lie in a file from this offset on. */
 extern void qc_past_blocks_seal(uint8_t *blocks, size_t len, uint64_t file, uint64_t offset);

@@ -155,7 +155,8 @@ qc_past_builder_finish(QcPastBuilder *b, uint8_t *out)
 		return 0;
 	b->block.words = b->words;
 	b->block.body = b->body;
-	size = qc_past_block_put(out, &b->block);
+	/* Texts stay as they are, so that a search of the files can show that they are erased. */
+	size = qc_past_block_put(out, &b->block, !b->keeps_texts);
 	memset(b, 0, offsetof(QcPastBuilder, words));
 	b->keeps_texts = keeps_texts;
 	return size;

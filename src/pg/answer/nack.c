@@ -748,9 +748,9 @@ qlog_release(const QcNack *nack, bool by_id, Datum ids)
 }
 
 int64
-qlog_give_back_after_conflict(const QcNack *nack, QcPastKind kind, bool may_count, bool by_id, Datum ids, bool *costs_attempt)
+qlog_give_back_after_conflict(const QcNack *nack, bool may_count, bool by_id, Datum ids, bool *costs_attempt)
 {
-	Answer		answer = {.lease = nack->lease, .nack = *nack, .is_unjudged = true, .may_count = may_count, .kind = kind};
+	Answer		answer = {.lease = nack->lease, .nack = *nack, .is_unjudged = true, .may_count = may_count, .kind = QC_PAST_CONFLICT};
 
 	answer.nack.spared = QC_NACK_WAITS;
 	nack_give_back(&answer, by_id, ids);

@@ -18,9 +18,9 @@ extern int64 qlog_release(const QcNack *nack, bool by_id, Datum ids);
 /*
  * The same after a conflict. The consumer group decides whether that counts, but only if `may_count` is set
  * (core/delivery/conflict.h). Several messages come again singly or in halves. *costs_attempt is set if
- * a single message has lost an attempt. Otherwise the history records them as `kind`.
+ * a single message has lost an attempt.
  */
-extern int64 qlog_give_back_after_conflict(const QcNack *nack, QcPastKind kind, bool may_count, bool by_id, Datum ids, bool *costs_attempt);
+extern int64 qlog_give_back_after_conflict(const QcNack *nack, bool may_count, bool by_id, Datum ids, bool *costs_attempt);
 
 /*
  * Give messages back because another service is unavailable for nack->delay_us. Their keys wait with them, and in

@@ -268,6 +268,17 @@ finish_check_pause(const QlogQueue *queue, const QlogCopy *copy, uint64 group)
 			 errhint("Give a finite time.")));
 }
 
+/* A copy counts earlier reads in its frame. A reschedule gives a message a flight, but no attempt. */
+static bool
+finish_was_read(const QlogCopy *copy)
+{
+	bool		was_read = copy->imported;
+
+	for (uint32 i = 0; i < copy->n; i++)
+		was_read |= copy->holders[i].attempt > 0;
+	return was_read;
+}
+
 static uint64
 finish_dedup_of(const QlogCopy *copy)
 {
@@ -281,7 +292,7 @@ qlog_finish_locked(const QlogQueue *queue, QlogName queue_name, QlogCopy *copy, 
 		.group = (uint32) (group == QLOG_ALL_GROUPS ? copy->only : group), .command = command,
 		.addressed = copy->only != QLOG_ALL_GROUPS,
 		.dedup = finish_dedup_of(copy),
-		.is_ack = queue->options.value[QC_OPT_NUMBERED] != 0 && (copy->delivered || copy->imported)};
+		.is_ack = queue->options.value[QC_OPT_NUMBERED] != 0 && finish_was_read(copy)};
 	bool		keeps_history = due == QLOG_DELETE && finish_keeps_history(queue, copy, group);
 
 	if (due == QC_NEVER)

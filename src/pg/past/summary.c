@@ -178,7 +178,7 @@ summary_put_tallies(StringInfo out, QcPastFile *file, const QcTally **tallies, S
 		}
 		file->newest = block.newest = (tallies[i - 1]->hour + 1) * USECS_PER_HOUR - 1;
 		enlargeStringInfo(out, QC_PAST_BLOCK_MAX);
-		out->len += (int) qc_past_block_put((uint8 *) out->data + out->len, &block);
+		out->len += (int) qc_past_block_put((uint8 *) out->data + out->len, &block, true);
 	}
 }
 

@@ -210,6 +210,8 @@ totals_compare(const void *a, const void *b)
 		return x->hour < y->hour ? -1 : 1;
 	if (x->queue != y->queue)
 		return x->queue < y->queue ? -1 : 1;
+	if (order == 0 && x->group.len == y->group.len)
+		return (x->group.bytes == NULL) - (y->group.bytes == NULL);
 	return order != 0 ? order : x->group.len - y->group.len;
 }
 

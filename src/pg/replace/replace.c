@@ -244,10 +244,9 @@ replace_inherit_history(const Replacement *r)
 	const QlogQueue *old = &r->change.queue;
 	QcOptions	options = old->options;
 
-	if (old->own)
-		return options;
-	qc_options_assign(&options, QC_OPT_HISTORY_OF, (int64) qc_options_past_id(&options, old->id));
-	if (r->is_for_restore || replace_survey(old->id).queue.options.value[QC_OPT_HISTORY] == 0)
+	if (!old->own)
+		qc_options_assign(&options, QC_OPT_HISTORY_OF, (int64) qc_options_past_id(&options, old->id));
+	if (r->is_for_restore || (!old->own && replace_survey(old->id).queue.options.value[QC_OPT_HISTORY] == 0))
 		qc_options_assign(&options, QC_OPT_HISTORY_SINCE, qlog_now());
 	return options;
 }

@@ -106,6 +106,21 @@ is($node->sql(q{select sum(acked), bool_and(complete) from queue_history_totals(
 ok(is_warned("queue_history('busy')") && !is_warned("queue_history('busy', outcomes => '{failed}')"), 'only a search for successes warns');
 is(story($later), 'failed (erased), acked', 'a quiet queue keeps its rows');
 
+$node->sql(q{select queue_push('busy', '1'); select queue_nack(lease_id, reason => repeat('bob@example.com ', 60)) from queue_pop('busy')});
+filed();
+is(scalar(grep { index(slurp_file($_), 'bob@example.com ' x 60) >= 0 } files('texts')), 1, 'a search of the files finds a text that could be compressed');
+
+$node->sql(q{create extension pgmq; select pgmq.create('m'); select pgmq.send('m', '1') from generate_series(1, 3)});
+$node->sql(q{select pgmq.read('m', 60, 2); select pgmq.set_vt('m', 3, 120); select pgmq.delete('m', 1); select pgmq.delete('m', 3); select pgmq.purge_queue('m')});
+is($node->sql(q{select string_agg(outcome, ', ') from queue_history('m')}), 'acked, deleted, deleted', 'in pgmq, only the delete of a message that was read is an ack');
+
+$node->sql('create database restored');
+my $dump = PostgreSQL::Test::Utils::tempdir() . '/dump';
+$node->safe_psql('other', q{select queue_push('dumped', '1'); select queue_nack(lease_id) from queue_pop('dumped')});
+system_or_bail('pg_dump', '-f', $dump, $node->connstr('other'));
+system_or_bail('psql', '-Xq', '-v', 'ON_ERROR_STOP=1', '-o', '/dev/null', '-f', $dump, $node->connstr('restored'));
+is($node->safe_psql('restored', q{select string_agg(cause, ', ') from queue_history_gaps('dumped') where cause <> 'aged out'}), 'not recorded', 'a restored queue lacks its past, and says so');
+
 advance('15 days');
 is(scalar(files('*')), 0, 'qlog.history_retention ends the rest');
 
