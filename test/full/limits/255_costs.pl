@@ -153,6 +153,8 @@ my @cases = (
 
 	[q{select queue_trace('q', gen_random_uuid(), 'note')}],
 	[ q{select count(*) from queue_traces('q', batch => 10)}, grows => 'contents queues' ],
+	(map { [ "select count(*) from $_", grows => 'contents queues' ] } q{queue_history('q', batch => 10)}, 'queue_history_totals()', 'queue_history_gaps()'),
+	[ q{select * from qlog_stat_runnable('q', '')}, grows => 'contents' ],
 	[ q{select count(*) from queue_definitions()}, grows => 'queues' ],
 	[ q{select count(*) from qlog_upgrade_check()}, grows => 'queues' ],
 	[ q{select qlog_finish_move()}, grows => 'queues' ],
