@@ -69,7 +69,8 @@ class Timeouts(Case):
 
     def test_new_timeout_fails_one_wait(self) -> None:
         with self.agent():
-            self.until(lambda: True in self.seen("health", "value"))
+            self.push([0], "insert")  # A runner that has done a job has looked for timeouts.
+            self.until(self.is_empty)
             self.sql("SET statement_timeout = 0")
             self.sql("ALTER SYSTEM SET statement_timeout = '900 ms'")
             try:
