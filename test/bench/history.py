@@ -22,6 +22,15 @@ def stored_bytes() -> int:
     return int(psql("SELECT bytes FROM qlog_stat_traces"))
 
 
+def end_sweeper() -> int:
+    """Restart the server once its sweeper has had time for its work, and return the instructions of that process."""
+    while not (sweeper := psql("SELECT pid FROM qlog_stat_workers WHERE role = 'sweeper'")):
+        time.sleep(0.1)
+    time.sleep(2)
+    restart_counting()
+    return read_profile(os.path.join(WORK, f"profile.{sweeper}"))[0]
+
+
 def count_job(shape: str, history: str) -> tuple[float, float, float]:
     """Return the instructions of a job in its session and in the sweeper, and its bytes in the history."""
     jobs, rounds, push = SHAPES[shape]
@@ -31,10 +40,10 @@ def count_job(shape: str, history: str) -> tuple[float, float, float]:
     before = stored_bytes()
     short, long = session(path, WARM)[0], session(path, WARM + rounds)[0]
     grown = stored_bytes() - before
-    sweeper = psql("SELECT pid FROM qlog_stat_workers WHERE role = 'sweeper'")
-    restart_counting()
     all_jobs = jobs * (rounds + 2 * WARM)
-    return (long - short) / rounds / jobs, read_profile(os.path.join(WORK, f"profile.{sweeper}"))[0] / all_jobs, grown / all_jobs
+
+    # The next start closes the files, and counts their rows into the totals.
+    return (long - short) / rounds / jobs, (end_sweeper() + end_sweeper()) / all_jobs, grown / all_jobs
 
 
 def case_history_costs() -> None:
