@@ -17,7 +17,7 @@ extern QcStatus qc_apply_full(QcError *err);
  * Judge an effect on an unknown partition. Recovery skips it (QC_OK) if the id was once given out,
  * since the partition was dropped later or never came to exist. Anything else is QC_DAMAGED.
  */
-extern QcStatus qc_apply_unknown_partition(const QcState *st, const QcApply *apply, uint64_t id, QcError *err);
+extern QcStatus qc_apply_unknown_partition(QcState *st, const QcApply *apply, uint64_t id, QcError *err);
 
 /* Return the queue of an effect, or NULL if it has been dropped. */
 extern QcQueue *qc_apply_find_queue(QcState *st, uint64_t id);

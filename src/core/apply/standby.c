@@ -13,6 +13,7 @@
 #include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
 #include "core/delivery/side_queue.h"
+#include "core/state/band.h"
 #include "core/state/timer.h"
 #include "core/state/travel.h"
 #include "core/state/walk.h"
@@ -54,6 +55,24 @@ standby_empty_side(QcState *st, uint64_t id, uint32_t *budget)
 	}
 }
 
+/* Free a group's flights in the default partition and its bands within *budget, where they are many. */
+static void
+standby_sweep_default(QcState *st, const QcGroup *group, uint32_t *budget)
+{
+	const QcQueue *queue = QC_AT(st, QcQueue, group->queue);
+
+	for (const QcPartition *partition = QC_AT(st, QcPartition, queue->default_partition); partition != NULL; partition = qc_band_next(st, partition))
+	{
+		QcCursor   *cursor = qc_cursor_of(st, partition, group);
+
+		if (cursor != NULL && cursor->nflights > EMPTY_OBJECTS)
+		{
+			(void) qc_cursor_sweep(st, cursor, budget);
+			qc_cursor_refresh(st, cursor);
+		}
+	}
+}
+
 /*
  * Empty one queue, and return false if that takes more than a slice. A purge spares leased messages
  * and side queues, so these go first. So do the flights of the default partition, which may be many.
@@ -67,15 +86,9 @@ standby_empty_queue(QcState *st, QcQueue *queue)
 	qc_assert(!qc_queue_travels(st, queue));
 	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL; group = QC_AT(st, QcGroup, group->next))
 	{
-		QcCursor   *cursor = qc_cursor_of(st, QC_AT(st, QcPartition, queue->default_partition), group);
-
 		while (group->leases.head != 0 && budget > 0)
 			standby_drop_lease(st, QC_AT(st, QcLease, group->leases.head), &budget);
-		if (cursor != NULL && cursor->nflights > EMPTY_OBJECTS)
-		{
-			(void) qc_cursor_sweep(st, cursor, &budget);
-			qc_cursor_refresh(st, cursor);
-		}
+		standby_sweep_default(st, group, &budget);
 		standby_empty_side(st, group->dead_partition, &budget);
 		waiting |= qc_group_lag(group) > 0;
 	}

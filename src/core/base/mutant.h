@@ -83,6 +83,8 @@ typedef enum QcMutant
 	QC_MUTANT_SHORT_LOG_TRUSTED,	/* a short log needs no grant, whatever the WAL lacks */
 	QC_MUTANT_SEEK_UNDEFINES,	/* a seek's successor does not get the group's definition */
 	QC_MUTANT_DEFINITION_UNSTORED,	/* the row of a group lacks its definition */
+	QC_MUTANT_BAND_REMOVED,		/* a band that is yet to be created counts as removed */
+	QC_MUTANT_RAISES_UNSTORED,	/* the row of a partition lacks its raises */
 } QcMutant;
 
 #ifdef QC_MUTANTS

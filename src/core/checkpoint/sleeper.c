@@ -18,7 +18,8 @@
 /* Sizes and offsets in the values of rows (rows_put.h). */
 #define PARTITION_QUEUE_AT	1
 #define PARTITION_NAME_AT	30
-#define PARTITION_BYTES		78	/* of a named partition, without its name and ranges */
+#define PARTITION_BYTES		78	/* of a named partition, without its name, raises and ranges */
+#define RAISE_BYTES			9
 #define RANGE_BYTES			22
 #define CURSOR_BYTES		21	/* without flights */
 
@@ -86,15 +87,22 @@ sleeper_measure(QcState *st, uint64_t id, QcReader rows, uint32_t n[QC_CLASS_COU
 	const QcQueue *queue = qc_partition_queue(st, id);
 	SleeperRow	row;
 	uint16_t	name_len;
+	uint32_t	without_ranges;
 
 	if (!sleeper_next_row(&rows, &row) || row.key.bytes[0] != QC_ROW_PARTITION ||
 		qc_load_u64(row.value.bytes + PARTITION_QUEUE_AT) != queue->id)
 		return false;
 	name_len = qc_load_u16(row.value.bytes + PARTITION_NAME_AT);
-	if (row.value.len < PARTITION_BYTES + name_len || (row.value.len - PARTITION_BYTES - name_len) % RANGE_BYTES != 0)
+	without_ranges = PARTITION_BYTES + (uint32_t) name_len;
+	if (row.value.bytes[0] == QC_ROW_VERSION_4_0 && row.value.len > without_ranges)
+	{
+		n[QC_CLASS_RAISE] = row.value.bytes[PARTITION_NAME_AT + 2 + name_len];
+		without_ranges += 1 + n[QC_CLASS_RAISE] * RAISE_BYTES;
+	}
+	if (row.value.len < without_ranges || (row.value.len - without_ranges) % RANGE_BYTES != 0)
 		return false;
 	n[QC_CLASS_PARTITION] = n[qc_mem_name_class(name_len)] = 1;
-	n[QC_CLASS_PENDING] = (uint32_t) (row.value.len - PARTITION_BYTES - name_len) / RANGE_BYTES;
+	n[QC_CLASS_PENDING] = (row.value.len - without_ranges) / RANGE_BYTES;
 	for (; sleeper_next_row(&rows, &row); n[QC_CLASS_CURSOR]++)
 	{
 		if (qc_group_listed(st, queue, qc_row_id(row.key.bytes + 9)) == NULL)

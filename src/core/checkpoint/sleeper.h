@@ -7,7 +7,7 @@
 
 #include "core/checkpoint/evict.h"
 
-#define QC_SLEEPER_BYTES	8192	/* enough for the rows of any plain partition */
+#define QC_SLEEPER_BYTES	9216	/* enough for the rows of any plain partition */
 
 /* Append the stored rows of a partition and of its cursors to `rows`. No lock is held. */
 extern QcStatus qc_sleeper_read(const QcSleepHost *host, uint64_t id, QcWriter *rows, QcError *err);

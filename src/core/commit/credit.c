@@ -52,7 +52,7 @@ credit_wants(const QcPlan *plan, QcWants *wants)
 
 	/* Each need that the rest of this function reads must be named here. */
 	rare |= needs->nside_items | needs->nqueues | needs->ngroups | needs->npartitions;
-	rare |= needs->ncursors | needs->nspare | needs->nsought | needs->nalters | needs->ngrants;
+	rare |= needs->ncursors | needs->nspare | needs->nsought | needs->nalters | needs->ngrants | needs->nraises;
 	rare |= needs->names[0] | needs->names[1] | needs->names[2] | needs->names[3];
 	wants->nclasses = rare == 0 ? QC_COMMON_CLASSES : QC_CLASS_COUNT;
 	if (rare == 0)
@@ -65,6 +65,7 @@ credit_wants(const QcPlan *plan, QcWants *wants)
 	wants->n[QC_CLASS_CURSOR] = needs->nqueues + needs->ncursors + needs->nspare + needs->nsought;
 	wants->n[QC_CLASS_ALTER] = needs->nalters;
 	wants->n[QC_CLASS_GRANT] = needs->ngrants;
+	wants->n[QC_CLASS_RAISE] = needs->nraises;
 	for (int i = 0; i < 4; i++)
 		wants->n[QC_CLASS_NAME32 + i] = needs->names[i];
 }

@@ -8,6 +8,7 @@
 #include "core/delivery/partition_rate.h"
 #include "core/delivery/pop.h"
 #include "core/delivery/purge.h"
+#include "core/delivery/ready.h"
 #include "core/delivery/standing.h"
 #include "core/delivery/view.h"
 #include "core/state/concurrency.h"
@@ -74,26 +75,13 @@ runnable_count_backlogs(const QcState *st, const QcGroup *group)
 	return n;
 }
 
-/* Return the cursor at which the last slice has ended, if it is still in the group's ready list. */
-static const QcCursor *
-runnable_resume(QcState *st, const QcGroup *group, QcRef ref)
-{
-	const QcCursor *cursor = qc_mem_is(&st->mem, QC_CLASS_CURSOR, ref) ? QC_AT(st, QcCursor, ref) : NULL;
-	const QcPartition *partition;
-
-	if (cursor == NULL || cursor->group != QC_REF(st, group) || !cursor->is_ready || !qc_mem_is(&st->mem, QC_CLASS_PARTITION, cursor->partition))
-		return NULL;
-	partition = QC_AT(st, QcPartition, cursor->partition);
-	return qc_cursor_of(st, partition, group) == cursor && !qc_partition_stale(st, partition) ? cursor : NULL;
-}
-
 /* Walk the ready list from its tail. Pops take from the head, so if the place is lost, little was left before it. */
 static bool
 runnable_walk_ready(QcState *st, const QcGroup *group, QcRunnable *r, int64_t monotonic)
 {
-	const QcCursor *cursor = r->visited == 0 ? QC_AT(st, QcCursor, group->ready.tail) : runnable_resume(st, group, r->next);
+	const QcCursor *cursor = r->visited == 0 ? QC_AT(st, QcCursor, group->ready.tail) : qc_cursor_if_ready(st, group, r->next);
 
-	for (int i = 0; cursor != NULL && r->seen < group->noffered; cursor = QC_AT(st, QcCursor, cursor->ready.prev), i++, r->visited++)
+	for (int i = 0; cursor != NULL && r->seen < group->noffered; i++, r->visited++)
 	{
 		uint64_t	room = qc_partition_ordered(st, QC_AT(st, QcPartition, cursor->partition)) ? 1 : qc_cursor_room(st, cursor);
 
@@ -103,6 +91,7 @@ runnable_walk_ready(QcState *st, const QcGroup *group, QcRunnable *r, int64_t mo
 		qc_step(st);
 		r->seen += cursor->nready;
 		r->startable += runnable_least(runnable_least(cursor->nready, room), qc_partition_rate_allowance(st, cursor, monotonic));
+		cursor = QC_AT(st, QcCursor, qc_ranks_before(st, QC_READY_RANKS, &group->ready, r->next));
 	}
 	runnable_add_sleepers(st, group, r, group->noffered, runnable_count_backlogs(st, group));
 	return false;
@@ -125,12 +114,12 @@ runnable_walk_unscanned(QcState *st, const QcGroup *group, QcRunnable *r)
 			return false;
 		}
 		r->partition = partition->id;
-		r->visited += partition->side == QC_SIDE_NONE;
+		r->visited += partition->side == QC_SIDE_NONE && !qc_is_band(partition->id);
 		if (partition->side != QC_SIDE_NONE || qc_partition_stale(st, partition) || !qc_group_lacks(st, partition, group))
 			continue;
 		qc_view_partition(st, group, partition, &backlog);
 		r->seen += partition->visible;
-		r->startable += runnable_least(backlog.ready, runnable_room_when_idle(st, queue, partition->id != queue->default_partition_id));
+		r->startable += runnable_least(backlog.ready, runnable_room_when_idle(st, queue, qc_base_id(partition->id) != queue->default_partition_id));
 	}
 	return r->seen < group->unscanned;
 }

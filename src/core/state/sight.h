@@ -45,7 +45,11 @@ typedef struct QcSight
 	bool		has_missed;
 	bool		is_in_doubt;
 	bool		has_more;		/* an empty choice has not looked at all ready partitions */
-	uint64_t	passed;			/* partitions that the empty choices have moved to the end */
+	uint64_t	passed;			/* partitions that the empty choices have passed over */
+
+	/* With ranks, the next choice goes on at this cursor, or else at the first of its rank. */
+	QcRef		resume;			/* 0 = at the head */
+	int8_t		resume_rank;
 } QcSight;
 
 /* Of `count` committed positions from `first` on, return how many come before the first one that the snapshot misses. */

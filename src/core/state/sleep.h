@@ -7,8 +7,8 @@
  * of the state, so neither is logged, and each server decides for itself.
  *
  * A chunk has one bit for each of QC_CHUNK_IDS consecutive ids, which is set if that partition
- * belongs to the chunk's queue and sleeps. A backlog has the same bits for one group, set if the
- * sleeper's cursor has messages to deliver. Both are freed with their last bit.
+ * belongs to the chunk's queue and sleeps. A backlog has the same bits for one group and one rank, set if the
+ * sleeper's cursor has messages to deliver and that rank, which cannot change in its sleep. Both are freed with their last bit.
  *
  * Invariants:
  * - A partition is either resident or in a chunk. qc_partition_by_id and qc_partition_after stop the
@@ -24,7 +24,7 @@
 #ifndef QC_STATE_SLEEP_H
 #define QC_STATE_SLEEP_H
 
-#include "core/state/state.h"
+#include "core/state/ranks.h"
 
 #define QC_ROUSE_MAX	32		/* sleepers that are roused at a time */
 
@@ -35,16 +35,26 @@ typedef struct QcSleepers
 	uint64_t	ids[QC_ROUSE_MAX];
 } QcSleepers;
 
-/* The sleepers of one chunk that have messages for one group. */
+/* The sleepers of one chunk that have messages for one group, and one rank in it. */
 typedef struct QcSleepBacklog
 {
 	uint64_t	bits[QC_CHUNK_WORDS];
 	QcRef		chunk;
 	QcRef		group;
 	QcRef		next;			/* of the chunk */
-	uint32_t	turn;			/* the bit at which pops go on */
+	uint16_t	turn;			/* the bit at which pops go on */
+	int8_t		rank;
 	QcLink		of_group;		/* in QcGroup.backlogs */
 } QcSleepBacklog;
+
+#define QC_BACKLOG_RANKS ((QcRanksKind) {offsetof(QcSleepBacklog, of_group), offsetof(QcSleepBacklog, rank)})
+
+/* Return the highest rank among the sleepers that have messages for the group. Without one, it is below every rank. */
+static inline int8_t
+qc_sleepers_rank(const QcState *st, const QcGroup *group)
+{
+	return group->backlogs.head == 0 ? INT8_MIN : QC_AT(st, QcSleepBacklog, group->backlogs.head)->rank;
+}
 
 /* Draw the id for a new partition. `queue` may be NULL. */
 extern uint64_t qc_sleep_draw_id(QcState *st, QcQueue *queue);
@@ -71,8 +81,8 @@ extern uint64_t qc_sleep_pass_finished(QcState *st, const QcGroup *group, uint64
 extern void qc_sleepers_between(QcState *st, const QcQueue *queue, uint64_t from, uint64_t end,
 								QcSleepers *sleepers);
 
-/* List up to max sleepers that have messages for the group. Repeated calls take them all in turn. */
-extern void qc_sleepers_ready(QcState *st, QcGroup *group, uint32_t max, QcSleepers *sleepers);
+/* List up to max sleepers that have messages for the group, and this rank. Repeated calls take them all in turn. */
+extern void qc_sleepers_ready(QcState *st, QcGroup *group, int8_t rank, uint32_t max, QcSleepers *sleepers);
 
 /* Move group->scan_asleep to the next sleeper that the group must visit. Returns false if none is left. */
 extern bool qc_sleep_scan_remains(QcState *st, QcGroup *group);

@@ -572,6 +572,7 @@ finish_stage_copies(Finisher *f)
 		if (copy->target.due > qlog_now() || copy->loc.partition == copy->target.partition)
 			copy->target.side = qlog_delay_side(&queue, name);
 		qlog_fetch(&copy->loc, &message, &created_at);
+		copy->target.priority = qc_message_raise(&message, copy->target.partition);
 		message.arrived_at = 0;
 		if (copy->reads > 0)
 		{

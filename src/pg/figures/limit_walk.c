@@ -19,6 +19,7 @@
 #include "pg/shared/shmem.h"
 
 #include "core/delivery/volume.h"
+#include "core/state/band.h"
 #include "core/state/dedup.h"
 #include "core/state/share.h"
 #include "core/state/wait.h"
@@ -105,20 +106,23 @@ limit_visit_memory(LimitWalk walk, QlogResource resource, MemoryUse use)
 /* ---- queues ---- */
 
 /*
- * Only the default partition is asked for its leases, unless another one is full: order or
+ * Only the default partition and its bands are asked for their leases, unless another one is full: order or
  * partition_concurrency bounds the others first. The caller holds the state lock.
  */
 static void
 limit_copy_group(const QcQueue *queue, const QcGroup *group, QueueUse *use)
 {
-	const QcPartition *partition = qc_resident_by_id(qlog_state, queue->default_partition_id);
-	const QcCursor *cursor = partition == NULL ? NULL : qc_cursor_of(qlog_state, partition, group);
-
 	use->starved |= group->lacks != 0;
 	if (group->nfull > 0)
 		use->leased = qlog_state->max_leased;
-	else if (cursor != NULL)
-		use->leased = Max(use->leased, cursor->nleased);
+	for (const QcPartition *partition = qc_resident_by_id(qlog_state, queue->default_partition_id); partition != NULL && group->nleased > use->leased;
+		 partition = qc_band_next(qlog_state, partition))
+	{
+		const QcCursor *cursor = qc_cursor_of(qlog_state, partition, group);
+
+		if (cursor != NULL)
+			use->leased = Max(use->leased, cursor->nleased);
+	}
 }
 
 /* Copy the figures of a queue, or return false if it is gone. Takes the state lock in shared mode. */

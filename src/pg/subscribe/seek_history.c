@@ -37,7 +37,7 @@ history_of(const QcQueue *queue, uint64 only, int64 now)
 	if (queue->purges == 0 && queue->removed[QC_REMOVAL_PURGE] == 0 && options[QC_OPT_RETENTION_BYTES] == QC_FOREVER)
 		history.whole_since = Min(history.whole_since, now - Min(kept_us, now));
 	history.has_gap = queue->pushed_count > queue->visible && queue->created_at < history.whole_since;
-	if (only == 0 && queue->npartitions == 1 && queue->first_position == 0)
+	if (only == 0 && queue->npartitions == 1 && queue->nbands == 0 && queue->first_position == 0)
 		only = QC_AT(qlog_state, QcPartition, queue->default_partition)->id;
 	partition = only == 0 ? NULL : qlog_rouse_id(only);
 	if (partition == NULL)

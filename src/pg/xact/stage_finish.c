@@ -414,7 +414,7 @@ stage_revised_target(const QcOp *op, int64 due, uint64 (*side) (uint64 queue))
 {
 	return (QlogTarget)
 	{
-		.queue = op->queue, .log = op->log, .level = op->level, .fair = op->fair, .due = due,
+		.queue = op->queue, .log = op->log, .level = op->level, .fair = op->fair, .priority = op->priority, .due = due,
 			.partition = op->kind == QC_OP_DELAY ? op->delay.partition : op->partition,
 			.side = due > qlog_now() ? side(op->queue) : 0
 	};

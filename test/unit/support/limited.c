@@ -120,7 +120,7 @@ limited_pop(Machine *m, uint32_t key, uint32_t batch)
 		(void) limited_cursor(m, key);
 		request.partition = qc_partition_by_id(m->st, LIMITED_ID(key));
 	}
-	else if (group->backlogs.head != 0 && (group->ready.head == 0 || qc_rouse_is_due(group)))
+	else if (group->backlogs.head != 0 && (group->ready.head == 0 || qc_rouse_is_due(m->st, group)))
 		CHECK_U64(qc_rouse_for_pop(m->st, group, &room, &m->err), QC_OK);
 	lease.count = qc_pop_choose(m->st, &request, lease.runs, LIMITED_BATCH_MAX, &lease.nruns);
 	if (lease.count == 0)

@@ -1,0 +1,93 @@
+-- A job with a higher priority goes first, but never overtakes a job of its own partition.
+\pset format unaligned
+\pset tuples_only on
+\set VERBOSITY terse
+CREATE PROCEDURE anew(options jsonb DEFAULT '{}') LANGUAGE plpgsql AS $$
+BEGIN
+	SET LOCAL client_min_messages = error;
+	PERFORM queue_drop('ranked', true);
+	COMMIT;
+	SET LOCAL client_min_messages = error;
+	PERFORM queue_create('ranked', '{"lease": "1 h"}' || options);
+END $$;
+
+-- Each word is a job: its name, and optionally ":priority" and "@partition".
+CREATE PROCEDURE push(jobs text, delay interval DEFAULT NULL) LANGUAGE plpgsql AS $$
+DECLARE
+	job text[];
+BEGIN
+	FOR job IN SELECT regexp_matches(jobs, '(\w+)(?::(-?\d+))?(?:@(\S+))?', 'g') LOOP
+		PERFORM queue_push('ranked', to_json(job[1]), job[3], headers => ('{"qlog_priority": ' || job[2] || '}')::json, delay => delay);
+	END LOOP;
+END $$;
+
+-- Finishes all that can be popped, and returns the names in that order. A bar ends each batch of several.
+CREATE PROCEDURE work(batch int DEFAULT 1, reader text DEFAULT NULL, key text DEFAULT NULL, INOUT done text DEFAULT NULL) LANGUAGE plpgsql AS $$
+DECLARE
+	names text;
+BEGIN
+	LOOP
+		SELECT string_agg(payload #>> '{}', ' ') INTO names FROM queue_pop('ranked', batch, consumer_group => reader, partition => key, auto_ack => true);
+		EXIT WHEN names IS NULL;
+		done := concat_ws(CASE batch WHEN 1 THEN ' ' ELSE ' | ' END, done, names);
+		COMMIT;
+	END LOOP;
+END $$;
+
+-- Without a partition, each priority is first in, first out.
+CALL anew();
+CALL push('least:-100 low:-1 plain1 high1:5 plain2:0 top:100 high2:5');
+SELECT partitions FROM qlog_queues WHERE queue = 'ranked';
+SELECT string_agg(payload #>> '{}', ' ' ORDER BY payload::text) FROM qlog_messages WHERE queue = 'ranked';
+CALL work();
+CALL push('low:-1 plain1 high1:5 plain2 high2:5');
+CALL work(3);
+CALL push('low:-1 plain high:5 named:9@ann');
+CALL work(key => '');
+CALL work();
+
+-- In a partition, a job lends its priority to those before it, and not to those behind it.
+CALL anew();
+CALL push('b1:1@bob a1:-5@ann a2@ann a3:5@ann a4@ann c1:-1@cy');
+CALL work();
+CALL push('a1:-5@ann a2@ann a3:-5@ann b1:-1@bob');
+CALL work();
+CALL push('b1:1@bob a1@ann a2:5@ann a3@ann');
+CALL work(10);
+CALL anew('{"ordered": true}');
+CALL push('b1:1@bob first:-1 second:5 third');
+CALL work();
+
+-- fair_partitions deals within each priority.
+CALL anew('{"fair_partitions": true, "partition_concurrency": 10}');
+CALL push('c1@cy c2@cy c3@cy a1:1@ann a2:1@ann a3:1@ann b1:1@bob b2:1@bob b3:1@bob');
+CALL work(4);
+
+-- A queue takes priorities in the transaction that creates it, also after a rollback to a savepoint.
+SELECT queue_drop('ranked', true);
+BEGIN;
+SELECT queue_create('ranked');
+SAVEPOINT s;
+CALL push('gone:5');
+ROLLBACK TO s;
+CALL push('a1@ann low:-1 b1:1@bob high:5 c1:-2@cy');
+SELECT string_agg(payload #>> '{}' || '@' || partition, ' ' ORDER BY payload::text) FROM qlog_messages WHERE queue = 'ranked';
+COMMIT;
+CALL work();
+
+-- A bad priority changes nothing. Only the key at the top counts, and of several the last.
+CALL anew();
+SELECT queue_push('ranked', '0', headers => '{"qlog_priority": 101}');
+SELECT queue_push('ranked', '0', headers => '{"qlog_priority": "5"}');
+SELECT queue_push('ranked', '0', headers => '{"qlog_priority": 1.5}');
+\echo :SQLSTATE
+SELECT count(queue_push('ranked', to_json(name), headers => headers::json)) FROM (VALUES
+	('null', '{"qlog_priority": null}'), ('nested', '{"a": {"qlog_priority": "x"}, "b": "qlog_priority"}'),
+	('last', '{"qlog_priority": -3, "qlog_priority" : 3}')) AS jobs (name, headers);
+CALL work();
+CALL anew('{"numbered": true}');
+CALL push('urgent:1');
+\echo :SQLSTATE
+
+SELECT queue_drop('ranked', true);
+DROP PROCEDURE anew, push, work;
