@@ -85,6 +85,8 @@ typedef enum QcMutant
 	QC_MUTANT_DEFINITION_UNSTORED,	/* the row of a group lacks its definition */
 	QC_MUTANT_BAND_REMOVED,		/* a band that is yet to be created counts as removed */
 	QC_MUTANT_RAISES_UNSTORED,	/* the row of a partition lacks its raises */
+	QC_MUTANT_UNFOLDED_TOO_LOW, /* the oldest delta counts as folded */
+	QC_MUTANT_BEGINS_UNFOLDED,	/* a start lets a partition sleep whose cursors are in a delta */
 } QcMutant;
 
 #ifdef QC_MUTANTS

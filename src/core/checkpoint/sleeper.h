@@ -18,9 +18,12 @@ extern QcStatus qc_sleeper_read(const QcSleepHost *host, uint64_t id, QcWriter *
  */
 extern QcStatus qc_sleeper_install(QcState *st, uint64_t id, QcReader rows, QcUrgency urgency, QcError *err);
 
+/* Before the first row is loaded: the store has so many deltas. They count as the checkpoints since the start. */
+extern void qc_sleeper_expect_deltas(QcState *st, uint32_t unfolded);
+
 /*
  * These take the place of qc_rows_load_unlinked and qc_rows_loaded for a state that has a QcSleepHost. Every
- * plain partition with a name row begins asleep. The first is a QcRowVisitor whose context is the state.
+ * plain partition with a name row begins asleep, unless a delta changes its rows. The first is a QcRowVisitor whose context is the state.
  */
 extern QcStatus qc_sleeper_load(void *state, const uint8_t *key, size_t key_len, const uint8_t *value,
 								size_t value_len, QcError *err);

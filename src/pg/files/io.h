@@ -52,6 +52,9 @@ extern void qlog_io_writeback(QcHandle handle);
 /* Recovery sets this while it opens only files that it has read before. Their pages then stay. */
 extern bool qlog_io_rereading;
 
+/* A small read sets this if it takes so long that it has probably waited for the disk. Whoever asks clears it first. */
+extern bool qlog_io_has_waited;
+
 /* Ask the kernel to read a range of a file in the background. */
 extern void qlog_io_prefetch(QcHandle handle, uint64_t position, uint64_t len);
 
