@@ -3,6 +3,7 @@
 import { Sql, sql } from './sql';
 
 const BLANKS = /[ \t\r\n]/g;
+const MOST_PLAIN = 32;
 
 const isBlank = (character: string): boolean => character.replace(BLANKS, '') === '';
 const casesOf = (character: string): string[] => [...new Set([character, character.toLowerCase(), character.toUpperCase()])];
@@ -46,12 +47,22 @@ function inAnyLocale(wanted: string): Sql {
   return sql`\n    OR (${has(letter.toLowerCase())} OR ${has(letter.toUpperCase())}) AND ${inBytes(json, characters)}`;
 }
 
+/**
+ * Spares most JSON payloads the costly tests: the text's plain characters must follow each other at any distance, unless one is escaped.
+ * Left out are the wildcards of LIKE, and i and k, which are also the lower case of letters beyond ASCII.
+ */
+function mayBeInJson(wanted: string): Sql {
+  const plain = wanted.replace(/[^!-~]|[%_\\ik]/gi, '').toLowerCase().slice(0, MOST_PLAIN);
+  const json = /[a-z]/.test(plain) ? sql`lower(payload::text COLLATE "C")` : sql`payload::text COLLATE "C"`;
+  return sql`(${json} LIKE ${`%${Array.from(plain).join('%')}%`} OR strpos(payload::text, chr(92) || 'u00') > 0)`;
+}
+
 export function containing(text: string): Sql {
   const exactly = sql`position(convert_to(${text}, 'UTF8') IN payload_bytes) > 0`;
   const wanted = text.replace(BLANKS, '');
   if (wanted === '') return sql`(strpos(payload::text, ${text}) > 0 OR ${exactly})`;
   const json = dense(sql`payload::text`);
-  return sql`(strpos(lower(${json}), lower(${wanted})) > 0 OR ${exactly}
-    OR strpos(payload::text, chr(92)) > 0 AND ${json} ~* ${escapedAnyhow(text)}${inAnyLocale(wanted)}
-    OR ${inBinary(wanted)})`;
+  return sql`(${mayBeInJson(wanted)} AND (strpos(lower(${json}), lower(${wanted})) > 0
+    OR strpos(payload::text, chr(92)) > 0 AND ${json} ~* ${escapedAnyhow(text)}${inAnyLocale(wanted)})
+    OR ${exactly} OR ${inBinary(wanted)})`;
 }
