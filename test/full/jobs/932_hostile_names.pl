@@ -197,7 +197,7 @@ sub fails_beside_namesakes
 		my $object = object_of($namesake);
 		my $session = worker();
 
-		run($session, "begin; set local role app; create $namesake; reset role");
+		run($session, "begin; set local role app; set local check_function_bodies = off; create $namesake; reset role");
 		like($session->query($sql)->{message}, qr/already exists|needs names|is not a member/, "$sql, beside $object");
 		$session->query('rollback');
 	}
