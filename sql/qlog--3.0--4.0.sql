@@ -54,6 +54,11 @@ END $$;
 ALTER FOREIGN TABLE qlog_messages ADD COLUMN expired_leases int;
 
 
+---- A message shows its priority
+
+ALTER FOREIGN TABLE qlog_messages ADD COLUMN priority int;
+
+
 ---- An autoscaler can see how many jobs could run now
 
 CREATE FUNCTION qlog_stat_runnable(queue text, consumer_group text) RETURNS bigint

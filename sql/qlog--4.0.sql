@@ -184,7 +184,7 @@ It has no options.';
 CREATE FOREIGN TABLE qlog_messages (
     queue text, consumer_group text, partition text, "position" bigint, message_id uuid, state text, attempt int,
     pushed_at timestamptz, visible_at timestamptz, expires_at timestamptz, payload json, payload_bytes bytea, headers json, dedup_id text,
-    last_error text, place bytea, expired_leases int)
+    last_error text, place bytea, expired_leases int, priority int)
 SERVER qlog_messages;
 COMMENT ON FOREIGN TABLE qlog_messages IS
 'Has a row for each unfinished message and consumer group.

@@ -31,7 +31,7 @@ CREATE VIEW _qlog_jobs.reports_to_read WITH (security_barrier) AS
         WHERE m.queue = r.queue AND m.consumer_group = r.consumer_group
             AND m.message_id = r.message_id AND m.attempt = r.attempt
             AND CASE WHEN m.state = 'leased' THEN r.lease_id IS NULL OR r.lease_id
-                         = _qlog_jobs.lease_at(m.queue, m.consumer_group, m.partition, m."position")
+                         = _qlog_jobs.lease_at(m.queue, m.consumer_group, m.place)
                      ELSE m.state IN ('retrying', 'paused', 'dead') AND m."position" = r."position"
                 END
         LIMIT 1) AS state, queue_id
@@ -59,7 +59,7 @@ BEGIN
     END IF;
     INSERT INTO reports_to_write
     SELECT message_id, own_id, consumer_group, attempt, clock_timestamp(), job_report.progress,
-        coalesce(lease_at(queue, consumer_group, partition, "position"), 0), "position"
+        coalesce(lease_at(queue, consumer_group, place), 0), "position"
     FROM messages
     WHERE queue = job_report.queue AND consumer_group = coalesce(job_report.consumer_group, '')
         AND message_id = job_report.message_id AND state = 'leased'

@@ -61,7 +61,7 @@ my $definition = 'It is no figure, but a part of the definition, which the regre
 
 our %UNCHECKED_COLUMNS = (
 	qlog_messages => {
-		(map { $_ => $as_pushed } qw(payload_bytes headers expires_at)),
+		(map { $_ => $as_pushed } qw(payload_bytes headers expires_at priority)),
 		expired_leases => 'The test lowered_limit checks it through restarts and copies.',
 		place => 'The manual gives it no value. The regression test pages checks its order.'
 	},

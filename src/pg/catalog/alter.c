@@ -10,6 +10,7 @@
 
 #include "pg/base/times.h"
 #include "pg/catalog/namelock.h"
+#include "pg/catalog/partition.h"
 #include "pg/catalog/tasks_follow.h"
 #include "pg/shared/shmem.h"
 #include "pg/xact/dedup.h"
@@ -129,6 +130,7 @@ alter_stage_since(const QlogQueue *queue, QlogName name, int64 since)
 void
 qlog_alter_stage(const QlogQueue *queue, QlogName name)
 {
+	qlog_partition_check_order(queue, name);
 	alter_stage_since(queue, name, alter_old_window_start(queue->id, &queue->options));
 }
 

@@ -229,12 +229,16 @@ back_origin_of(const Seek *seek, QlogDeadLetter *letter)
 	int64		created_at;
 	const QcPartition *partition;
 	uint64		id;
+	uint64		band;
 
 	if (letter->target != 0 || !qlog_dead_read_payload(letter, &message, &created_at) || !letter->described)
 		return letter->target;
 	qlog_lock_state_shared();
 	partition = qlog_rouse_name(seek->queue, (const char *) message.partition, message.partition_len);
 	id = partition == NULL ? 0 : partition->id;
+	band = qc_band_id(id, qc_message_priority(&message));
+	if (id != 0 && qc_resident_by_id(qlog_state, band) != nullptr)
+		id = band;
 	qlog_unlock_state();
 	return id;
 }

@@ -23,11 +23,12 @@
 
 
 #define CACHED_PARTITIONS 16384
+#define BAND_KEY		"\002%d"	/* no valid name */
 
 /* A partition of the successor, with all that has been added to it, whether that is logged or not. */
 typedef struct FillPartition
 {
-	char		name[QLOG_NAME_MAX + 1];	/* the key */
+	char		name[QLOG_NAME_MAX + 1];	/* the key; that of a band is BAND_KEY */
 	uint64		id;
 	uint64		next;			/* position */
 	uint32		nstubs;			/* messages before `next` that only bring a dedup id */
@@ -175,15 +176,15 @@ fill_create_partition(Fill *fill, uint8 side, QlogName name, uint64 group)
 	return create.partition;
 }
 
-/* Fill in a new entry of the cache from the state, and create the partition if the state lacks it. */
+/* Fill in a new entry of the cache from the state, and create the partition if the state lacks it. `band` is its id, or 0. */
 static void
-fill_load_partition(Fill *fill, QlogName name, FillPartition *partition)
+fill_load_partition(Fill *fill, QlogName name, uint64 band, FillPartition *partition)
 {
 	const QcPartition *found;
 	const QcQueue *successor;
 
 	qlog_lock_state_shared();
-	found = qlog_rouse_name(fill->queue->successor.id, name.text, name.len);
+	found = band != 0 ? qc_resident_by_id(qlog_state, band) : qlog_rouse_name(fill->queue->successor.id, name.text, name.len);
 	successor = fill_successor(fill);
 	partition->id = found == NULL ? 0 : found->id;
 	partition->next = found == NULL ? successor->first_position : found->next;
@@ -196,7 +197,7 @@ fill_load_partition(Fill *fill, QlogName name, FillPartition *partition)
 	}
 	qlog_unlock_state();
 	if (partition->id == 0)
-		partition->id = fill_create_partition(fill, QC_SIDE_NONE, name, 0);
+		partition->id = band != 0 ? qlog_copy_create_band(fill->batch, qc_band_priority(band), fill->ngroups) : fill_create_partition(fill, QC_SIDE_NONE, name, 0);
 }
 
 /* Log all that has been added, remove the stubs again, and empty the cache. The state then describes every partition. */
@@ -222,10 +223,25 @@ fill_flush(Fill *fill)
 	fill->partitions = NULL;
 }
 
-/* Return the partition of this name, which is valid until the next call. */
-static FillPartition *
-fill_get_partition(Fill *fill, QlogName name)
+/* Return the id of the band that a message belongs in, or 0. */
+static uint64
+fill_band_of(const Fill *fill, const QlogSpooled *message)
 {
+	const QlogQueue *queue = &fill->queue->successor;
+	int8		priority;
+
+	if (message->partition.len > 0 || qc_options_ordered(&queue->options, false) || queue->options.value[QC_OPT_NUMBERED] != 0)
+		return 0;
+	priority = qc_message_priority(&message->frame);
+	return priority == 0 ? 0 : qc_band_id(queue->default_partition, priority);
+}
+
+/* Return the partition of a message, which is valid until the next call. */
+static FillPartition *
+fill_get_partition(Fill *fill, const QlogSpooled *message)
+{
+	QlogName	name = message->partition;
+	uint64		band = fill_band_of(fill, message);
 	FillPartition *partition;
 	bool		is_cached;
 
@@ -238,9 +254,9 @@ fill_get_partition(Fill *fill, QlogName name)
 		control.entrysize = offsetof(FillPartition, fetch) + list_length(fill->queue->named_groups) * sizeof(uint64);
 		fill->partitions = hash_create("qlog restored partitions", 64, &control, HASH_ELEM | HASH_STRINGS | HASH_CONTEXT);
 	}
-	partition = hash_search(fill->partitions, pnstrdup(name.text, name.len), HASH_ENTER, &is_cached);
+	partition = hash_search(fill->partitions, band != 0 ? psprintf(BAND_KEY, qc_band_priority(band)) : pnstrdup(name.text, name.len), HASH_ENTER, &is_cached);
 	if (!is_cached)
-		fill_load_partition(fill, name, partition);
+		fill_load_partition(fill, name, band, partition);
 	return partition;
 }
 
@@ -257,10 +273,11 @@ fill_dedups(const Fill *fill, const QcMessage *frame)
 static void
 fill_add_ready(Fill *fill, const QlogSpooled *message)
 {
-	FillPartition *partition = fill_get_partition(fill, message->partition);
+	FillPartition *partition = fill_get_partition(fill, message);
 	QcOp		op = {.kind = QC_OP_PUSH, .partition = partition->id, .dedup = fill_dedups(fill, &message->frame)};
 	uint64		position = partition->next++;
 
+	op.priority = qc_message_raise(&message->frame, partition->id);
 	qlog_copy_message(fill->batch, op, &message->frame);
 	for (int i = 0; i < message->ndeliveries; i++)
 	{
@@ -287,7 +304,7 @@ fill_add_delayed(Fill *fill, const QlogSpooled *message)
 	if (fill->delay_side == 0)
 		fill->delay_side = fill_create_partition(fill, QC_SIDE_DELAY, (QlogName) {"", 0}, 0);
 	op.partition = fill->delay_side;
-	op.delay = (QcDelay) {.partition = fill_get_partition(fill, message->partition)->id, .due = message->due};
+	op.delay = (QcDelay) {.partition = fill_get_partition(fill, message)->id, .due = message->due};
 	qlog_copy_message(fill->batch, op, &message->frame);
 }
 
@@ -300,7 +317,7 @@ fill_add_stub(Fill *fill, const QlogSpooled *stub)
 	if (!fill_dedups(fill, &stub->frame) || qc_id_time(stub->frame.id) < fill->dedup_since ||
 		qc_options_until_done(&fill->queue->successor.options))
 		return;
-	partition = fill_get_partition(fill, stub->partition);
+	partition = fill_get_partition(fill, stub);
 	qlog_copy_message(fill->batch, (QcOp) {.kind = QC_OP_PUSH, .partition = partition->id, .dedup = true}, &stub->frame);
 	partition->next++;
 	partition->nstubs++;

@@ -383,7 +383,8 @@ Datum
 qlog_jobs_lease_at(PG_FUNCTION_ARGS)
 {
 	QlogName	group_name = qlog_group_name(fcinfo, 1);
-	QlogName	key = qlog_partition_name(PG_GETARG_DATUM(2));
+	const bytea *place = PG_GETARG_BYTEA_PP(2);
+	uint64		parts[2] = {};	/* the partition's id and the position */
 	QlogQueue	queue;
 	const QcGroup *group;
 	const QcPartition *partition;
@@ -394,11 +395,12 @@ qlog_jobs_lease_at(PG_FUNCTION_ARGS)
 	qlog_enter_read();
 	if (!qlog_queue_find_present(qlog_partition_name(PG_GETARG_DATUM(0)), &queue) || !qlog_acl_sees(&queue))
 		PG_RETURN_NULL();
+	memcpy(parts, VARDATA_ANY(place), Min(VARSIZE_ANY_EXHDR(place), sizeof(parts)));
 	qlog_lock_state_shared();
-	partition = qlog_rouse_name(queue.id, key.text, key.len);
+	partition = qc_resident_by_id(qlog_state, pg_ntoh64(parts[0]));
 	group = qlog_group_in_state(queue.id, group_name);
-	cursor = group == NULL || partition == NULL ? NULL : qc_cursor_of(qlog_state, partition, group);
-	flight = cursor == NULL ? NULL : qc_cursor_flight(qlog_state, cursor, (uint64) PG_GETARG_INT64(3));
+	cursor = group == NULL || partition == NULL || partition->queue != group->queue ? NULL : qc_cursor_of(qlog_state, partition, group);
+	flight = cursor == NULL ? NULL : qc_cursor_flight(qlog_state, cursor, pg_ntoh64(parts[1]));
 	lease = flight == NULL || flight->lease == 0 ? 0 : QC_AT(qlog_state, QcLease, flight->lease)->id;
 	qlog_unlock_state();
 	if (lease == 0)

@@ -12,6 +12,7 @@
 
 #include "core/delivery/delay.h"
 #include "core/delivery/side_queue.h"
+#include "core/state/band.h"
 
 void
 qlog_delayed_locate(QlogLocation *loc, QcRef *hint)
@@ -26,7 +27,7 @@ qlog_delayed_locate(QlogLocation *loc, QcRef *hint)
 	qlog_unlock_state();
 }
 
-/* Twins share a name, so only the name finds the messages of both. */
+/* Twins share a name, as bands do with their base. So only the name finds the messages of all. */
 QlogDelayedWalk *
 qlog_delayed_begin_in(uint64 queue, QlogName partition)
 {
@@ -45,7 +46,7 @@ qlog_delayed_begin_in(uint64 queue, QlogName partition)
 	found = qlog_rouse_name(queue, partition.text, partition.len);
 	if (found == NULL)
 		walk->end = 0;
-	else if ((found->flags & QC_PARTITION_TWIN) == 0)
+	else if ((found->flags & QC_PARTITION_TWIN) == 0 && qc_band_next(qlog_state, found) == nullptr)
 		walk->target = found->id;
 	qlog_unlock_state();
 	return walk;

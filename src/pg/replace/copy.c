@@ -37,6 +37,7 @@
 #include "core/delivery/standing.h"
 #include "core/space/live.h"
 #include "core/state/clock.h"
+#include "core/state/raise.h"
 #include "core/state/range.h"
 #include "core/state/reason.h"
 #include "core/state/succession.h"
@@ -151,8 +152,10 @@ copy_partitions(Copy *copy)
 			break;
 		part = hash_search(copy->partitions, &id, HASH_ENTER, NULL);
 		*part = (CopyPartition) {.id = id, .end = end};
-		part->new_id = id == copy->old->default_partition_id ? copy->to->default_partition :
-			copy_create_partition(copy, QC_SIDE_NONE, name, 0);
+		if (qc_is_band(id))
+			part->new_id = qlog_copy_create_band(copy->batch, qc_band_priority(id), copy->ngroups);
+		else
+			part->new_id = id == copy->old->default_partition_id ? copy->to->default_partition : copy_create_partition(copy, QC_SIDE_NONE, name, 0);
 	}
 	qlog_copy_submit(copy->batch);
 }
@@ -374,6 +377,26 @@ copy_cursor(Copy *copy, const CopyPartition *part, const QcGroup *group)
 	} while (!slice.is_last);
 }
 
+/* Copy the raises of a partition. The messages alone would not tell them, because a removed one has lent its priority too. */
+static void
+copy_raises(Copy *copy, const CopyPartition *part)
+{
+	QcRaise		raises[QC_PRIORITIES];
+	uint32		n = 0;
+
+	qlog_lock_state_shared();
+	for (const QcRaise *raise = qc_raise_newest(qlog_state, qlog_rouse_id(part->id)); raise != nullptr; raise = QC_AT(qlog_state, QcRaise, raise->older))
+		raises[n++] = *raise;
+	qlog_unlock_state();
+	for (uint64 first = 0; n-- > 0; first = raises[n].end)
+	{
+		uint32		count = (uint32) Min(raises[n].end - first, PG_UINT32_MAX);
+		QcRaiseTo	effect = {.partition = part->new_id, .first = raises[n].end - count, .count = count, .priority = (uint8) raises[n].priority};
+
+		(void) qlog_copy_effect(copy->batch, QC_EFFECT_RAISE, &effect, 0, 1 + copy->ngroups);
+	}
+}
+
 /* Bring each partition to its old end, and place the groups. Raises XX001 if messages are missing. */
 static void
 copy_progress(Copy *copy)
@@ -387,6 +410,8 @@ copy_progress(Copy *copy)
 	while ((part = hash_seq_search(&scan)) != NULL)
 	{
 		copy_hole(copy, part, part->end);
+		if (copy->old->has_priorities)
+			copy_raises(copy, part);
 		for (uint32 i = 0; i < copy->ngroups; i++)
 			copy_cursor(copy, part, copy->groups[i]);
 	}

@@ -110,6 +110,16 @@ qlog_copy_effect(QlogCopyBatch *batch, QcEffectKind kind, const void *fixed, uin
 	return w;
 }
 
+uint64
+qlog_copy_create_band(QlogCopyBatch *batch, int8 priority, uint32 ngroups)
+{
+	QcPartitionCreate create = {.queue = batch->queue->id, .partition = qc_band_id(batch->queue->default_partition, priority)};
+
+	create.name.bytes = (const uint8 *) "";
+	(void) qlog_copy_effect(batch, QC_EFFECT_PARTITION_CREATE, &create, 0, 1 + ngroups);
+	return create.partition;
+}
+
 void
 qlog_copy_cursor(QlogCopyBatch *batch, const QcInheritCursor *cursor, const QcInheritCursorItem *flights, uint32 nflights)
 {

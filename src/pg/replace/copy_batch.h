@@ -39,6 +39,9 @@ extern QlogCopyBatch *qlog_copy_begin(const QlogQueue *queue);
 extern QcWriter qlog_copy_effect(QlogCopyBatch *batch, QcEffectKind kind, const void *fixed,
 								 uint32 nitems, uint32 weight);
 
+/* Add the creation of a band in a queue with so many groups, and return its id. */
+extern uint64 qlog_copy_create_band(QlogCopyBatch *batch, int8 priority, uint32 ngroups);
+
 /* Add the move of a group, with its flights. They all get the move's reason. */
 extern void qlog_copy_cursor(QlogCopyBatch *batch, const QcInheritCursor *cursor, const QcInheritCursorItem *flights, uint32 nflights);
 

@@ -15,6 +15,7 @@
 #include "pg/base/stop.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
+#include "pg/catalog/partition.h"
 #include "pg/files/sleepers.h"
 #include "pg/log/flush.h"
 #include "pg/read/columns.h"
@@ -26,6 +27,7 @@
 
 #include "core/delivery/flight.h"
 #include "core/delivery/purge.h"
+#include "core/state/band.h"
 #include "core/state/range.h"
 #include "core/state/sleep.h"
 #include "core/state/walk.h"
@@ -102,6 +104,8 @@ peek_arguments(FunctionCallInfo fcinfo, Peek *peek)
 		peek->all = peek->by_time = true;
 	}
 	qlog_queue_get_readable(peek->name, &peek->queue);
+	if (peek->from_position > 0 && peek->partition.len == 0)
+		qlog_partition_check_position(&peek->queue, peek->name, "from_position");
 }
 
 static QlogGroupProgress
@@ -181,9 +185,11 @@ peek_next_partition(Peek *peek)
 	}
 	if (peek->by_partition)
 	{
-		partition = qlog_rouse_name(peek->queue.id, peek->partition.text,
-									peek->partition.len);
-		peek->next = 0;
+		const QcPartition *band;
+
+		partition = peek->next != 0 ? qlog_rouse_id(peek->next) : qlog_rouse_name(peek->queue.id, peek->partition.text, peek->partition.len);
+		band = partition == NULL ? NULL : qc_band_next(qlog_state, partition);
+		peek->next = band == NULL ? 0 : band->id;
 		if (partition != NULL)
 			peek_open_partition(peek, partition);
 		return;

@@ -16,6 +16,7 @@
 #include "pg/base/omitted.h"
 #include "pg/base/times.h"
 #include "pg/catalog/longer_form.h"
+#include "pg/catalog/partition.h"
 #include "pg/catalog/record.h"
 #include "pg/change/seek_back.h"
 #include "pg/log/audit.h"
@@ -208,31 +209,22 @@ group_stage_seek_all(const QlogLockedGroup *group, const GroupStart *place)
 	qlog_stage_items(group->queue.id, QC_EFFECT_SEEK, &seek, NULL, sizeof(QcSeekItem), 0);
 	qlog_stage_group(QLOG_GROUP_SOUGHT, group->queue.id, seek.successor,
 					 group->found == QLOG_GROUP_OWN, group->name);
-	qlog_seek_warn_of_gap(&group->queue, group->queue_name, 0, place->start, place->start_at);
 }
 
-/*
- * Return the id of a partition and its positions [*low, *high). Raises 42704 if the queue has no
- * partition of this name. Takes the state lock in shared mode.
- */
+/* Return the id of a partition. Raises 42704 if the queue has no partition of this name. Takes the state lock in shared mode. */
 static uint64
-group_partition_bounds(const QlogLockedGroup *group, QlogName name, uint64 *low, uint64 *high)
+group_find_partition(const QlogLockedGroup *group, QlogName name)
 {
 	const QlogQueue *queue = &group->queue;
 	QcPartition *partition;
 	uint64		id = 0;
 
-	*low = *high = 0;
 	if (queue->own)
 		id = name.len == 0 ? queue->default_partition : qlog_stage_find_partition(queue->id, name);
 	qlog_lock_state_shared();
 	partition = qlog_rouse_name(queue->id, name.text, name.len);
 	if (partition != NULL)
-	{
 		id = partition->id;
-		*low = qc_partition_start(qlog_state, partition);
-		*high = partition->next;
-	}
 	qlog_unlock_state();
 	if (id == 0)
 		ereport(ERROR,
@@ -242,27 +234,62 @@ group_partition_bounds(const QlogLockedGroup *group, QlogName name, uint64 *low,
 	return id;
 }
 
-/* Stage a seek in one partition. The position is clamped to its ends when it takes effect. */
-static void
-group_stage_seek_partition(const QlogLockedGroup *group, QlogName name, const GroupStart *place)
+/* Return the position of a partition's first message at or after a time. Takes the state lock in shared mode. */
+static uint64
+group_position_at(uint64 id, int64 time)
 {
-	QcSeek		seek = {.mode = QC_SEEK_SET, .queue = group->queue.id, .group = group->id};
-	QcSeekItem	item = {0};
+	const QcPartition *partition;
 	uint64		low;
 	uint64		high;
 
-	item.partition = group_partition_bounds(group, name, &low, &high);
+	qlog_lock_state_shared();
+	partition = qlog_rouse_id(id);
+	low = partition == NULL ? 0 : qc_partition_start(qlog_state, partition);
+	high = partition == NULL ? 0 : partition->next;
+	qlog_unlock_state();
+	return qlog_position_at(id, low, high, time);
+}
+
+/* Stage a seek in one partition. The position is clamped to its ends when it takes effect. */
+static void
+group_stage_seek_partition(const QlogLockedGroup *group, uint64 partition, const GroupStart *place)
+{
+	QcSeek		seek = {.mode = QC_SEEK_SET, .queue = group->queue.id, .group = group->id};
+	QcSeekItem	item = {.partition = partition};
+
 	if (place->start == QC_START_TIME)
-		item.position = qlog_position_at(item.partition, low, high, place->start_at);
+		item.position = group_position_at(partition, place->start_at);
 	else
 		item.position = place->start == QC_START_NEW ? PG_INT64_MAX : (uint64) place->start_at;
 	if (place->start == QC_START_NEW)
 	{
 		seek.start = QC_START_NEW;
-		seek.start_at = group_open_call(group, item.partition);
+		seek.start_at = group_open_call(group, partition);
 	}
 	qlog_stage_items(group->queue.id, QC_EFFECT_SEEK, &seek, &item, sizeof(QcSeekItem), 1);
-	qlog_seek_warn_of_gap(&group->queue, group->queue_name, item.partition, place->start, place->start_at);
+}
+
+/* Stage a seek in the partition of this name and in its bands, or with NULL in all partitions. */
+static void
+group_stage_seek(const QlogLockedGroup *group, const QlogName *name, const GroupStart *place, bool is_forced)
+{
+	uint64		ids[1 + QC_PRIORITIES] = {name == nullptr ? 0 : group_find_partition(group, *name)};
+	uint32		n = 1;
+	bool		has_warned = false;
+
+	if (place->start == QC_START_POSITION && (name == nullptr || name->len == 0))
+		qlog_partition_check_position(&group->queue, group->queue_name, "to_position");
+	if (name != nullptr && name->len == 0)
+		n += qlog_partition_bands(&group->queue, ids + 1);
+	for (uint32 i = 0; i < n; i++)
+	{
+		if (name == nullptr)
+			group_stage_seek_all(group, place);
+		else
+			group_stage_seek_partition(group, ids[i], place);
+		qlog_seek_back_note(group->queue_name, group->name, place->start, place->start_at, is_forced);
+		has_warned = has_warned || qlog_seek_warn_of_gap(&group->queue, group->queue_name, ids[i], place->start, place->start_at);
+	}
 }
 
 static const char *
@@ -282,6 +309,7 @@ queue_seek_3_0(PG_FUNCTION_ARGS)
 	bool		has_force = PG_NARGS() > ARG_FORCED_PARTITION;
 	int			arg_partition = has_force ? ARG_FORCED_PARTITION : ARG_PARTITION;
 	bool		is_for_all;
+	QlogName	partition;
 
 	qlog_enter("queue_seek()");
 	if (has_force)
@@ -295,12 +323,10 @@ queue_seek_3_0(PG_FUNCTION_ARGS)
 	if (group.found == QLOG_GROUP_MISSING)
 		qlog_group_missing(group.queue_name, group.name);
 	(void) GetCurrentTransactionId();
-	if (is_for_all)
-		group_stage_seek_all(&group, &place);
-	else
-		group_stage_seek_partition(&group, qlog_partition_name(PG_GETARG_DATUM(arg_partition)), &place);
-	qlog_seek_back_note(group.queue_name, group.name, place.start, place.start_at,
-						group.found == QLOG_GROUP_OWN || (has_force && !PG_ARGISNULL(ARG_FORCE) && PG_GETARG_BOOL(ARG_FORCE)));
+	if (!is_for_all)
+		partition = qlog_partition_name(PG_GETARG_DATUM(arg_partition));
+	group_stage_seek(&group, is_for_all ? nullptr : &partition, &place,
+					 group.found == QLOG_GROUP_OWN || (has_force && !PG_ARGISNULL(ARG_FORCE) && PG_GETARG_BOOL(ARG_FORCE)));
 	qlog_audit_seek(group.queue.id, group.name, group_describe_start(&place));
 	PG_RETURN_VOID();
 }

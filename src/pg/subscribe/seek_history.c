@@ -68,7 +68,7 @@ history_lacks(const History *history, uint8 start, int64 start_at)
 	return !is_known || (history->low > 0 && qlog_position_at(history->partition, history->low, history->high, start_at) <= history->low);
 }
 
-void
+bool
 qlog_seek_warn_of_gap(const QlogQueue *queue, QlogName name, uint64 partition, uint8 start, int64 start_at)
 {
 	int64		now = qlog_now();
@@ -80,9 +80,11 @@ qlog_seek_warn_of_gap(const QlogQueue *queue, QlogName name, uint64 partition, u
 	if (found != NULL)
 		history = history_of(found, partition, now);
 	qlog_unlock_state();
-	if (history_lacks(&history, start, start_at))
-		ereport(WARNING,
-				(errmsg("queue \"%.*s\" has removed messages that this seek may ask for", QLOG_NAME(name)),
-				 errdetail("The consumer group gets only the messages that the queue still keeps."),
-				 errhint("Roll back if the group needs them all. For later seeks, the option consumed_retention keeps finished messages.")));
+	if (!history_lacks(&history, start, start_at))
+		return false;
+	ereport(WARNING,
+			(errmsg("queue \"%.*s\" has removed messages that this seek may ask for", QLOG_NAME(name)),
+			 errdetail("The consumer group gets only the messages that the queue still keeps."),
+			 errhint("Roll back if the group needs them all. For later seeks, the option consumed_retention keeps finished messages.")));
+	return true;
 }

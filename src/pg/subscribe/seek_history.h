@@ -8,9 +8,9 @@
 #include "pg/xact/stage.h"
 
 /*
- * Warn if messages at or after the target may be gone. `start` is a QC_START_*, with its time or position in start_at.
- * `partition` is an id, or 0 for all. Takes the state lock, shared, and may read the log.
+ * Warn if messages at or after the target may be gone, and return true then. `start` is a QC_START_*, with its time or position in
+ * start_at. `partition` is an id, or 0 for all. Takes the state lock, shared, and may read the log.
  */
-extern void qlog_seek_warn_of_gap(const QlogQueue *queue, QlogName name, uint64 partition, uint8 start, int64 start_at);
+extern bool qlog_seek_warn_of_gap(const QlogQueue *queue, QlogName name, uint64 partition, uint8 start, int64 start_at);
 
 #endif							/* QLOG_SUBSCRIBE_SEEK_HISTORY_H */

@@ -18,6 +18,8 @@
 #include "core/delivery/purge.h"
 #include "core/state/walk.h"
 
+#define ENDED_SLICE (QC_WALK_SLICE / 4)	/* ending a call searches two trees */
+
 /* An open call, and the number of its operation. */
 typedef struct OpenCall
 {
@@ -79,6 +81,20 @@ qlog_call_open(QcCall model)
 	/* The commit must see which pushes have followed, so none may join an earlier operation. */
 	qlog_stage.nsealed = qlog_stage.nops;
 	return *call;
+}
+
+const QcCall *
+qlog_call_unchanged(QcCall model)
+{
+	const QcCall *last = ncalls == 0 ? nullptr : calls[ncalls - 1].call;
+
+	if (last == nullptr || last->kind != model.kind || last->queue != model.queue || last->partition != model.partition)
+		return nullptr;
+
+	/* What others have changed has made an exemption, and what the transaction has changed is staged. */
+	if (last->exemptions != 0 || last->has_overflowed || calls[ncalls - 1].op != qlog_stage.nops - 1 || qlog_stage.nfinishes > 0)
+		return nullptr;
+	return last;
 }
 
 /* Return the transaction's next open call of this kind that includes the partition. */
@@ -245,7 +261,7 @@ calls_end_from(uint32 op)
 	for (; ncalls > 0 && calls[ncalls - 1].op >= op; ncalls--)
 	{
 		qc_call_end(qlog_state, calls[ncalls - 1].call);
-		if (ncalls % QC_WALK_SLICE == 0)
+		if (ncalls % ENDED_SLICE == 0)
 			qlog_next_slice();
 	}
 	while (qc_purge_sweep(qlog_state, QC_WALK_SLICE))

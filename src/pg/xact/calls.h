@@ -21,6 +21,12 @@ extern void qlog_call_prepare(void);
 extern QcCall qlog_call_open(QcCall model);
 
 /*
+ * Return the transaction's last call if it is like the model and nothing has happened to its messages since, or else NULL. Each
+ * push visits all calls of its partition, so repeating one should add none. The caller holds the state lock.
+ */
+extern const QcCall *qlog_call_unchanged(QcCall model);
+
+/*
  * Return the position below which the transaction's purges take the partition's messages, or 0. The second function tells
  * whether they take a group's message. The caller holds the state lock.
  */
