@@ -65,8 +65,21 @@ CREATE FUNCTION qlog_stat_runnable(queue text, consumer_group text) RETURNS bigi
 AS 'MODULE_PATHNAME', 'qlog_stat_runnable' LANGUAGE C STABLE STRICT PARALLEL UNSAFE;
 COMMENT ON FUNCTION qlog_stat_runnable(text, text) IS 'Rows of the view qlog_stat_consumer_groups.';
 GRANT EXECUTE ON FUNCTION qlog_stat_runnable(text, text) TO PUBLIC;
-CREATE OR REPLACE VIEW qlog_stat_consumer_groups AS
-SELECT g.*, (qlog_stat_consumer_groups(g.queue, g.consumer_group)).*, qlog_stat_runnable(g.queue, g.consumer_group) AS runnable FROM qlog_stat_consumer_groups() AS g;
+
+-- A replaced view would lose the options that an administrator has given it.
+DO $$
+DECLARE
+    place text := pg_catalog.concat(pg_catalog.quote_ident(pg_catalog.current_schema()), '.');
+    script_path text := pg_catalog.current_setting('search_path');
+BEGIN
+    -- Other roles may have put functions and operators into the extension's schema.
+    SET LOCAL search_path = pg_catalog, pg_temp;
+    EXECUTE (SELECT format('CREATE OR REPLACE VIEW %1$s %2$s AS SELECT g.*, (%1$s(g.queue, g.consumer_group)).*, '
+                           '%3$s(g.queue, g.consumer_group) AS runnable FROM %1$s() AS g',
+                           view, 'WITH (' || array_to_string(reloptions, ', ') || ')', place || 'qlog_stat_runnable')
+             FROM concat(place, 'qlog_stat_consumer_groups') AS view JOIN pg_class ON oid = view::regclass);
+    PERFORM set_config('search_path', script_path, true);
+END $$;
 
 
 ---- A purge takes what was there at its call, and a seek back removes no job without force
