@@ -49,7 +49,7 @@ SELECT condition, compare(condition) > 0 AS has_rows FROM unnest(ARRAY[
 
 -- A cast to an integer reads several spellings, and JSON within a string has no escapes left.
 SELECT count(queue_push('cast', '{"f": ' || v || ', "g": "{\"f\": 17}"}'))
-FROM queue_create('cast'), unnest('{17, 18, -17, 0, -0, null}'::text[] || ARRAY['"17"', '"017"', '" +17 "', '"1\u0037"', '"18"']) v;
+FROM queue_create('cast'), unnest('{17, 18, -17, 0, -0, "null"}'::text[] || ARRAY['"17"', '"017"', '" +17 "', '"1\u0037"', '"18"']) v;
 SELECT condition, compare(condition, 'cast') FROM unnest(ARRAY[
 	$$(payload->>'f')::int = 17$$, $$0 = (payload->>'f')::bigint$$, $$(payload::jsonb->>'f')::smallint IN (-17, 18)$$, $$(payload->>'f')::int > 17$$,
 	$$(payload->>'f')::numeric = 17.0$$, $$(payload->>'g')::json->>'f' = '17'$$]) condition;

@@ -11,7 +11,7 @@ CREATE FUNCTION drain(queue text, partition text DEFAULT NULL) RETURNS text LANG
 SELECT fill('banded'), put('banded', 'later', 7, delay => '1 h'), put('banded', 'keyed later', 7, 'k', '1 h');
 SELECT payload, priority, state FROM qlog_messages WHERE queue = 'banded' AND partition = '' ORDER BY priority;
 SELECT count(*) FROM qlog_messages WHERE queue = 'banded' AND partition IN ('', 'k', 'none');
-SELECT payload FROM qlog_messages WHERE queue = 'banded' AND partition = '' AND state = 'ready' ORDER BY pushed_at DESC LIMIT 2;
+SELECT payload FROM qlog_messages WHERE queue = 'banded' AND partition = '' AND state = 'ready' ORDER BY pushed_at DESC, priority DESC LIMIT 2;
 SELECT payload FROM qlog_messages WHERE queue = 'banded' AND partition = '' AND state = 'ready' ORDER BY message_id LIMIT 2;
 UPDATE qlog_messages SET priority = 5 WHERE queue = 'banded';
 SELECT string_agg(payload::text, ' ' ORDER BY payload::text) FROM queue_peek('banded', '');
@@ -64,7 +64,7 @@ SELECT put('keyed', 'urgent', 1, 'k');
 BEGIN;
 SELECT queue_set('keyed', 'ordered', 'true'), put('keyed', 'first', 0), put('keyed', 'second', 2);
 COMMIT;
-SELECT drain('keyed');
+SELECT 'SELECT payload FROM queue_pop(''keyed'', auto_ack => true)' FROM generate_series(1, 3) \gexec
 
 -- Two running jobs with the same position have their own progress.
 CREATE EXTENSION qlog_jobs;

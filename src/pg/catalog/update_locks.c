@@ -44,7 +44,8 @@ typedef struct UpdateRounds
 /*
  * The relations to lock if extension $1 is updated to version $2. If $3 is set, the transaction may go
  * on to update the others, and could then no longer release these locks. So theirs are taken too.
- * Since version 1.3, qlog's own updates change only views. A query locks a view before what it reads.
+ * Since version 1.3, qlog's own updates change only views and qlog_messages. A query locks a view before
+ * what it reads.
  */
 static const char *const relations_query =
 "WITH due AS ("
@@ -58,7 +59,8 @@ static const char *const relations_query =
 " JOIN pg_depend AS d ON (d.refclassid, d.refobjid, d.deptype) = ('pg_extension'::regclass, due.oid, 'e')"
 " JOIN pg_class AS c ON (c.tableoid, c.oid) = (d.classid, d.objid)"
 " WHERE (extname = $1 OR $3 AND $1 IN (SELECT extname FROM due))"
-"   AND (c.relkind = 'v' OR c.relkind IN ('r', 'p', 'f') AND (extname <> 'qlog' OR extversion IN ('1.0', '1.1', '1.2')))"
+"   AND (c.relkind = 'v' OR c.relkind IN ('r', 'p', 'f') AND (extname <> 'qlog' OR extversion IN ('1.0', '1.1', '1.2')"
+"        OR c.relname = 'qlog_messages'))"
 " ORDER BY c.relkind = 'v' DESC, CASE c.relkind WHEN 'v' THEN -c.oid::int8 ELSE c.oid::int8 END";
 
 /*

@@ -57,7 +57,8 @@ foreach my $case (
 	[ { qlog => '1.2' }, qw(qlog_metrics qlog_leases) ],
 	[ { qlog => '1.3', qlog_jobs => '1.3' }, qw(_qlog_jobs.flows _qlog_jobs.known_queues) ],
 	[ { qlog => '1.4', qlog_jobs => '1.4' }, qw(_qlog_jobs.outcomes _qlog_jobs.notes) ],
-	[ { qlog => '1.8', qlog_jobs => '1.8' }, qw(job_flows qlog_metrics) ],
+	[ { qlog => '1.8', qlog_jobs => '1.8' }, qw(_qlog_jobs.flows qlog_metrics) ],
+	[ { qlog => $last }, qw(qlog_messages qlog_stat_consumer_groups) ],
 	[ { qlog => $last, qlog_jobs => $last }, qw(job_outcomes _qlog_jobs.notes) ],
 	[ { qlog => $last, qlog_jobs => $last }, qw(job_flows qlog_leases) ],
 	[ { qlog => '1.2', pgmq => '1.12.0' }, qw(pgmq.meta pgmq.topic_bindings) ])

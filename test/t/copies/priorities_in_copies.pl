@@ -40,9 +40,9 @@ sub drain
 	my $sql = sub { $node->safe_psql($database // 'postgres', $_[0]) };
 
 	$sql->("update qlog_messages set visible_at = now() where queue = '$queue' and state = 'delayed'");
-	$node->wait_until(sub { $sql->("select count(*) from qlog_messages where queue = '$queue' and position is null") == 0 }) or die 'the delayed jobs do not enter';
+	$node->wait_until(sub { $sql->("select count(*) from qlog_messages where queue = '$queue' and position is null") == 0 }, 'the delayed jobs');
 	$sql->("select queue_redrive('$queue')");
-	return $sql->(qq{select string_agg((select payload #>> '{}' from queue_pop('$queue', auto_ack => n > 0)), ' ') from generate_series(1, 20) n});
+	return join ' ', split ' ', $sql->(qq{select payload #>> '{}' from queue_pop('$queue', auto_ack => true);\n} x 14);
 }
 
 my %wanted = (
@@ -53,13 +53,13 @@ foreach my $kind (sort keys %wanted)
 {
 	my $ordered = $kind eq 'ordered' ? 'true' : 'false';
 
-	fill($kind, qq({"ordered": $ordered, "replication": "off"}));
+	fill($kind, qq({"ordered": $ordered, "replication": "none"}));
 	$node->sql("select queue_create('imported_$kind', '{\"ordered\": $ordered}');"
 		  . "select count(queue_import('imported_$kind', e, null)) from queue_export('$kind') e");
 }
 $node->sql('create database copy');
 is(run_tool($node, qw(psql -Xq copy), \run_tool($node, 'pg_dump', 'postgres')->{output})->{errors}, '', 'the dump is restored');
-$node->sql("select queue_set('$_', 'replication', 'on')") foreach keys %wanted;
+$node->sql("select queue_set('$_', 'replication', 'wal')") foreach keys %wanted;
 $node->stop('immediate');
 $node->start;
 foreach my $kind (sort keys %wanted)
