@@ -32,7 +32,8 @@ sub words_on_disk
 	{
 		my $bytes = eval { slurp_file($path) } // return words_on_disk(@_);
 
-		$words{$_} = 1 foreach $bytes =~ /<([a-z-]+)\@example\.org>/g;
+		# The history keeps the earlier errors of an unfinished job.
+		$words{$_} = 1 foreach grep { $_ ne 'replaced' || $path !~ m{/past/texts} } $bytes =~ /<([a-z-]+)\@example\.org>/g;
 	}
 	return join ' ', sort keys %words;
 }
