@@ -17,6 +17,13 @@ BEGIN
         'queue_history(qlog_queue, qlog_key, qlog_key, qlog_key, timestamptz, timestamptz, text[], bigint)',
         'queue_history_gaps(text, timestamptz, timestamptz)',
         'queue_history_totals(text, timestamptz, timestamptz, interval)',
+        'queue_push(qlog_queue, qlog_json, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text, bigint)',
+        'queue_push(qlog_queue, text, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text, bigint)',
+        'queue_push(qlog_queue, json, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text, bigint)',
+        'queue_push(qlog_queue, jsonb, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text, bigint)',
+        'queue_push(qlog_queue, bytea, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text, bigint)',
+        'queue_push_batch(qlog_queue, qlog_json[], qlog_key[], qlog_key[], qlog_json[], timestamptz, qlog_interval, qlog_interval, text, bigint)',
+        'queue_push_batch_bytea(qlog_queue, bytea[], qlog_key[], qlog_key[], qlog_json[], timestamptz, qlog_interval, qlog_interval, text, bigint)',
         'queue_seek(text, text, boolean, bigint, timestamptz, boolean, text)']
     LOOP
         names := pg_catalog.array_append(names, pg_catalog.split_part(added, '(', 1));
@@ -108,6 +115,142 @@ AS 'MODULE_PATHNAME', 'queue_seek_3_0' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_seek(text, text, boolean, bigint, timestamptz, boolean, text) IS
 'Overload: with force, seeks back even if that removes or repeats a job.
 It needs the privilege EXECUTE on the form without force too.';
+
+
+---- A push takes a priority
+
+-- A function cannot gain an argument, so the longer forms are replaced. Their privileges cannot be copied, because pg_dump would
+-- take them for the extension's own. The new forms check EXECUTE on the short form and on the one named *_1_1 instead. That keeps
+-- each REVOKE, unless it names only a longer form.
+DO $$
+DECLARE
+    script_path text := pg_catalog.current_setting('search_path');
+    going oid[] := ARRAY[
+        'queue_push(qlog_queue, qlog_json, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text)',
+        'queue_push(qlog_queue, text, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text)',
+        'queue_push(qlog_queue, json, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text)',
+        'queue_push(qlog_queue, jsonb, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text)',
+        'queue_push(qlog_queue, bytea, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text)',
+        'queue_push_batch(qlog_queue, qlog_json[], qlog_key[], qlog_key[], qlog_json[], timestamptz, qlog_interval, qlog_interval, text)',
+        'queue_push_batch_bytea(qlog_queue, bytea[], qlog_key[], qlog_key[], qlog_json[], timestamptz, qlog_interval, qlog_interval, text)'
+    ]::regprocedure[];
+    obstacles text;
+BEGIN
+    -- Other roles may have put functions and operators into the extension's schema.
+    SET LOCAL search_path = pg_catalog, pg_temp;
+    SELECT string_agg(DISTINCT pg_describe_object(classid, objid, objsubid), ', ') INTO obstacles
+    FROM pg_depend WHERE refclassid = 'pg_proc'::regclass AND refobjid = ANY (going);
+    IF obstacles IS NOT NULL THEN
+        RAISE dependent_objects_still_exist USING
+            MESSAGE = 'qlog 4.0 replaces the longer forms of the pushes, on which other objects depend: ' || obstacles,
+            HINT = 'In one transaction, drop these objects, run the update, and create them again as they were.';
+    END IF;
+
+    -- The forms of a push for one type of payload have the same second argument.
+    SELECT string_agg(DISTINCT longer.oid::regprocedure::text, ', ') INTO obstacles
+    FROM pg_proc AS longer, (SELECT rolname FROM pg_roles UNION ALL SELECT 'public') AS r
+    WHERE longer.oid = ANY (going) AND NOT has_function_privilege(r.rolname, longer.oid, 'EXECUTE') AND NOT EXISTS (
+        SELECT FROM pg_proc AS other
+        WHERE other.proname IN (longer.proname, (longer.proname || '_1_1')::name) AND other.pronamespace = longer.pronamespace
+            AND other.probin = longer.probin AND other.proargtypes[1] = longer.proargtypes[1] AND other.oid <> longer.oid
+            AND NOT has_function_privilege(r.rolname, other.oid, 'EXECUTE'));
+    IF obstacles IS NOT NULL THEN
+        RAISE object_not_in_prerequisite_state USING
+            MESSAGE = 'qlog 4.0 replaces functions that are closed to a role which could call their successors: ' || obstacles,
+            HINT = 'In one transaction, grant EXECUTE on these functions to PUBLIC, run the update, and repeat your REVOKE and GRANT '
+                || 'for the new forms, which have a further argument of the type bigint.';
+    END IF;
+    PERFORM set_config('search_path', script_path, true);
+END $$;
+
+DROP FUNCTION queue_push(qlog_queue, qlog_json, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text);
+DROP FUNCTION queue_push(qlog_queue, text, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text);
+DROP FUNCTION queue_push(qlog_queue, json, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text);
+DROP FUNCTION queue_push(qlog_queue, jsonb, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text);
+DROP FUNCTION queue_push(qlog_queue, bytea, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text);
+DROP FUNCTION queue_push_batch(qlog_queue, qlog_json[], qlog_key[], qlog_key[], qlog_json[], timestamptz, qlog_interval, qlog_interval, text);
+DROP FUNCTION queue_push_batch_bytea(qlog_queue, bytea[], qlog_key[], qlog_key[], qlog_json[], timestamptz, qlog_interval, qlog_interval, text);
+
+CREATE FUNCTION queue_push(queue_name qlog_queue, payload qlog_json, partition qlog_key DEFAULT NULL,
+                           dedup_id qlog_key DEFAULT NULL, headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL,
+                           on_duplicate text DEFAULT NULL, priority bigint DEFAULT NULL) RETURNS uuid
+AS 'MODULE_PATHNAME', 'queue_push_text' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_push(qlog_queue, qlog_json, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text, bigint) IS
+'This longer form adds on_duplicate and priority, and needs the privilege EXECUTE on
+  queue_push_1_1 too.';
+GRANT EXECUTE ON FUNCTION queue_push(qlog_queue, qlog_json, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text, bigint) TO PUBLIC;
+
+CREATE FUNCTION queue_push(queue_name qlog_queue, payload_text text, partition qlog_key DEFAULT NULL,
+                           dedup_id qlog_key DEFAULT NULL, headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL,
+                           on_duplicate text DEFAULT NULL, priority bigint DEFAULT NULL) RETURNS uuid
+AS 'MODULE_PATHNAME', 'queue_push_text' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_push(qlog_queue, text, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text, bigint) IS
+'This longer form adds on_duplicate and priority, and needs the privilege EXECUTE on
+  queue_push_1_1 too.';
+GRANT EXECUTE ON FUNCTION queue_push(qlog_queue, text, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text, bigint) TO PUBLIC;
+
+CREATE FUNCTION queue_push(queue_name qlog_queue, payload_json json, partition qlog_key DEFAULT NULL,
+                           dedup_id qlog_key DEFAULT NULL, headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL,
+                           on_duplicate text DEFAULT NULL, priority bigint DEFAULT NULL) RETURNS uuid
+AS 'MODULE_PATHNAME', 'queue_push_json' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_push(qlog_queue, json, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text, bigint) IS
+'This longer form adds on_duplicate and priority, and needs the privilege EXECUTE on
+  queue_push_1_1 too.';
+GRANT EXECUTE ON FUNCTION queue_push(qlog_queue, json, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text, bigint) TO PUBLIC;
+
+CREATE FUNCTION queue_push(queue_name qlog_queue, payload_jsonb jsonb, partition qlog_key DEFAULT NULL,
+                           dedup_id qlog_key DEFAULT NULL, headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL,
+                           on_duplicate text DEFAULT NULL, priority bigint DEFAULT NULL) RETURNS uuid
+AS 'MODULE_PATHNAME', 'queue_push_jsonb' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_push(qlog_queue, jsonb, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text, bigint) IS
+'This longer form adds on_duplicate and priority, and needs the privilege EXECUTE on
+  queue_push_1_1 too.';
+GRANT EXECUTE ON FUNCTION queue_push(qlog_queue, jsonb, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text, bigint) TO PUBLIC;
+
+CREATE FUNCTION queue_push(queue_name qlog_queue, payload_bytes bytea, partition qlog_key DEFAULT NULL,
+                           dedup_id qlog_key DEFAULT NULL, headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL,
+                           on_duplicate text DEFAULT NULL, priority bigint DEFAULT NULL) RETURNS uuid
+AS 'MODULE_PATHNAME', 'queue_push_bytea' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_push(qlog_queue, bytea, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text, bigint) IS
+'This longer form adds on_duplicate and priority, and needs the privilege EXECUTE on
+  queue_push_1_1 too.';
+GRANT EXECUTE ON FUNCTION queue_push(qlog_queue, bytea, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text, bigint) TO PUBLIC;
+
+CREATE FUNCTION queue_push_batch(queue_name qlog_queue, payloads qlog_json[], partitions qlog_key[] DEFAULT NULL,
+                                 dedup_ids qlog_key[] DEFAULT NULL, headers qlog_json[] DEFAULT NULL,
+                                 deliver_at timestamptz DEFAULT NULL, delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL,
+                                 on_duplicate text DEFAULT NULL, priority bigint DEFAULT NULL) RETURNS SETOF uuid
+AS 'MODULE_PATHNAME', 'queue_push_batch_text' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
+COMMENT ON FUNCTION queue_push_batch(qlog_queue, qlog_json[], qlog_key[], qlog_key[], qlog_json[], timestamptz, qlog_interval, qlog_interval, text, bigint) IS
+'This longer form adds on_duplicate and priority, and needs the privilege EXECUTE on
+  queue_push_batch_1_1 too.';
+GRANT EXECUTE ON FUNCTION queue_push_batch(qlog_queue, qlog_json[], qlog_key[], qlog_key[], qlog_json[], timestamptz, qlog_interval, qlog_interval, text, bigint) TO PUBLIC;
+
+CREATE FUNCTION queue_push_batch_bytea(queue_name qlog_queue, payloads bytea[], partitions qlog_key[] DEFAULT NULL,
+                                       dedup_ids qlog_key[] DEFAULT NULL, headers qlog_json[] DEFAULT NULL,
+                                       deliver_at timestamptz DEFAULT NULL, delay qlog_interval DEFAULT NULL,
+                                       ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL, priority bigint DEFAULT NULL) RETURNS SETOF uuid
+AS 'MODULE_PATHNAME', 'queue_push_batch_bytea' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
+COMMENT ON FUNCTION queue_push_batch_bytea(qlog_queue, bytea[], qlog_key[], qlog_key[], qlog_json[], timestamptz, qlog_interval, qlog_interval, text, bigint) IS
+'This longer form adds on_duplicate and priority, and needs the privilege EXECUTE on
+  queue_push_batch_bytea_1_1 too.';
+GRANT EXECUTE ON FUNCTION queue_push_batch_bytea(qlog_queue, bytea[], qlog_key[], qlog_key[], qlog_json[], timestamptz, qlog_interval, qlog_interval, text, bigint) TO PUBLIC;
+
+COMMENT ON FUNCTION queue_push(text, qlog_json, text, text, qlog_json, timestamptz, qlog_interval, qlog_interval) IS
+'Adds a message with a JSON payload, which can be popped once the transaction has
+  committed.
+A named partition is delivered in order; a NULL partition means the default partition,
+  whose messages do not wait for each other.
+Returns the id of the message, or that of an earlier message with the same dedup_id.
+Errors: 22P02 (not JSON), 22023 (bad dedup_id, deliver_at, delay, ttl, on_duplicate or
+  priority), 54000 (message or transaction too large), 55000 (the queue is paused),
+  53400 (max_bytes reached), 23505 (a duplicate is refused), 0A000 (a priority in a
+  numbered queue), 42704, 42501, 22004, 53100, 53200, 25006.';
 
 
 ---- Every job has a history

@@ -105,10 +105,10 @@ COMMENT ON FUNCTION queue_push(text, qlog_json, text, text, qlog_json, timestamp
 A named partition is delivered in order; a NULL partition means the default partition,
   whose messages do not wait for each other.
 Returns the id of the message, or that of an earlier message with the same dedup_id.
-Errors: 22P02 (not JSON), 22023 (bad dedup_id, deliver_at, delay, ttl or on_duplicate),
-  54000 (message or transaction too large), 55000 (the queue is paused), 53400
-  (max_bytes reached), 23505 (a duplicate is refused), 42704, 42501, 22004, 53100,
-  53200, 25006.';
+Errors: 22P02 (not JSON), 22023 (bad dedup_id, deliver_at, delay, ttl, on_duplicate or
+  priority), 54000 (message or transaction too large), 55000 (the queue is paused),
+  53400 (max_bytes reached), 23505 (a duplicate is refused), 0A000 (a priority in a
+  numbered queue), 42704, 42501, 22004, 53100, 53200, 25006.';
 
 CREATE PROCEDURE queue_wait(queue text, wait qlog_interval DEFAULT '30 s', consumer_group text DEFAULT NULL)
 AS 'MODULE_PATHNAME', 'queue_wait' LANGUAGE C;
@@ -1879,57 +1879,76 @@ COMMENT ON FUNCTION queue_redrive_1_1(text, text, int, uuid[], text, boolean) IS
 Call queue_redrive instead.';
 
 -- The pushes are C functions, because PostgreSQL would read and plan a body in SQL anew for each statement. qlog_queue and qlog_key
--- are stored as text is, so nothing needs converting.
+-- are stored as text is, so nothing needs converting. These forms are open to PUBLIC, because they check EXECUTE on the others.
 CREATE FUNCTION queue_push(queue_name qlog_queue, payload qlog_json, partition qlog_key DEFAULT NULL,
                            dedup_id qlog_key DEFAULT NULL, headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
-                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS uuid
+                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL,
+                           on_duplicate text DEFAULT NULL, priority bigint DEFAULT NULL) RETURNS uuid
 AS 'MODULE_PATHNAME', 'queue_push_text' LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION queue_push(qlog_queue, qlog_json, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text) IS
-'This longer form adds on_duplicate, and needs the privilege EXECUTE on queue_push_1_1 too.';
+COMMENT ON FUNCTION queue_push(qlog_queue, qlog_json, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text, bigint) IS
+'This longer form adds on_duplicate and priority, and needs the privilege EXECUTE on
+  queue_push_1_1 too.';
+GRANT EXECUTE ON FUNCTION queue_push(qlog_queue, qlog_json, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text, bigint) TO PUBLIC;
 
 CREATE FUNCTION queue_push(queue_name qlog_queue, payload_text text, partition qlog_key DEFAULT NULL,
                            dedup_id qlog_key DEFAULT NULL, headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
-                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS uuid
+                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL,
+                           on_duplicate text DEFAULT NULL, priority bigint DEFAULT NULL) RETURNS uuid
 AS 'MODULE_PATHNAME', 'queue_push_text' LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION queue_push(qlog_queue, text, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text) IS
-'This longer form adds on_duplicate, and needs the privilege EXECUTE on queue_push_1_1 too.';
+COMMENT ON FUNCTION queue_push(qlog_queue, text, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text, bigint) IS
+'This longer form adds on_duplicate and priority, and needs the privilege EXECUTE on
+  queue_push_1_1 too.';
+GRANT EXECUTE ON FUNCTION queue_push(qlog_queue, text, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text, bigint) TO PUBLIC;
 
 CREATE FUNCTION queue_push(queue_name qlog_queue, payload_json json, partition qlog_key DEFAULT NULL,
                            dedup_id qlog_key DEFAULT NULL, headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
-                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS uuid
+                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL,
+                           on_duplicate text DEFAULT NULL, priority bigint DEFAULT NULL) RETURNS uuid
 AS 'MODULE_PATHNAME', 'queue_push_json' LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION queue_push(qlog_queue, json, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text) IS
-'This longer form adds on_duplicate, and needs the privilege EXECUTE on queue_push_1_1 too.';
+COMMENT ON FUNCTION queue_push(qlog_queue, json, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text, bigint) IS
+'This longer form adds on_duplicate and priority, and needs the privilege EXECUTE on
+  queue_push_1_1 too.';
+GRANT EXECUTE ON FUNCTION queue_push(qlog_queue, json, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text, bigint) TO PUBLIC;
 
 CREATE FUNCTION queue_push(queue_name qlog_queue, payload_jsonb jsonb, partition qlog_key DEFAULT NULL,
                            dedup_id qlog_key DEFAULT NULL, headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
-                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS uuid
+                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL,
+                           on_duplicate text DEFAULT NULL, priority bigint DEFAULT NULL) RETURNS uuid
 AS 'MODULE_PATHNAME', 'queue_push_jsonb' LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION queue_push(qlog_queue, jsonb, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text) IS
-'This longer form adds on_duplicate, and needs the privilege EXECUTE on queue_push_1_1 too.';
+COMMENT ON FUNCTION queue_push(qlog_queue, jsonb, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text, bigint) IS
+'This longer form adds on_duplicate and priority, and needs the privilege EXECUTE on
+  queue_push_1_1 too.';
+GRANT EXECUTE ON FUNCTION queue_push(qlog_queue, jsonb, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text, bigint) TO PUBLIC;
 
 CREATE FUNCTION queue_push(queue_name qlog_queue, payload_bytes bytea, partition qlog_key DEFAULT NULL,
                            dedup_id qlog_key DEFAULT NULL, headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
-                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS uuid
+                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL,
+                           on_duplicate text DEFAULT NULL, priority bigint DEFAULT NULL) RETURNS uuid
 AS 'MODULE_PATHNAME', 'queue_push_bytea' LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION queue_push(qlog_queue, bytea, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text) IS
-'This longer form adds on_duplicate, and needs the privilege EXECUTE on queue_push_1_1 too.';
+COMMENT ON FUNCTION queue_push(qlog_queue, bytea, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text, bigint) IS
+'This longer form adds on_duplicate and priority, and needs the privilege EXECUTE on
+  queue_push_1_1 too.';
+GRANT EXECUTE ON FUNCTION queue_push(qlog_queue, bytea, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text, bigint) TO PUBLIC;
 
 CREATE FUNCTION queue_push_batch(queue_name qlog_queue, payloads qlog_json[], partitions qlog_key[] DEFAULT NULL,
                                  dedup_ids qlog_key[] DEFAULT NULL, headers qlog_json[] DEFAULT NULL,
                                  deliver_at timestamptz DEFAULT NULL, delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL,
-                                 on_duplicate text DEFAULT NULL) RETURNS SETOF uuid
+                                 on_duplicate text DEFAULT NULL, priority bigint DEFAULT NULL) RETURNS SETOF uuid
 AS 'MODULE_PATHNAME', 'queue_push_batch_text' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
-COMMENT ON FUNCTION queue_push_batch(qlog_queue, qlog_json[], qlog_key[], qlog_key[], qlog_json[], timestamptz, qlog_interval, qlog_interval, text) IS
-'This longer form adds on_duplicate, and needs the privilege EXECUTE on queue_push_batch_1_1 too.';
+COMMENT ON FUNCTION queue_push_batch(qlog_queue, qlog_json[], qlog_key[], qlog_key[], qlog_json[], timestamptz, qlog_interval, qlog_interval, text, bigint) IS
+'This longer form adds on_duplicate and priority, and needs the privilege EXECUTE on
+  queue_push_batch_1_1 too.';
+GRANT EXECUTE ON FUNCTION queue_push_batch(qlog_queue, qlog_json[], qlog_key[], qlog_key[], qlog_json[], timestamptz, qlog_interval, qlog_interval, text, bigint) TO PUBLIC;
 
 CREATE FUNCTION queue_push_batch_bytea(queue_name qlog_queue, payloads bytea[], partitions qlog_key[] DEFAULT NULL,
                                        dedup_ids qlog_key[] DEFAULT NULL, headers qlog_json[] DEFAULT NULL,
                                        deliver_at timestamptz DEFAULT NULL, delay qlog_interval DEFAULT NULL,
-                                       ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS SETOF uuid
+                                       ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL, priority bigint DEFAULT NULL) RETURNS SETOF uuid
 AS 'MODULE_PATHNAME', 'queue_push_batch_bytea' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
-COMMENT ON FUNCTION queue_push_batch_bytea(qlog_queue, bytea[], qlog_key[], qlog_key[], qlog_json[], timestamptz, qlog_interval, qlog_interval, text) IS
-'This longer form adds on_duplicate, and needs the privilege EXECUTE on queue_push_batch_bytea_1_1 too.';
+COMMENT ON FUNCTION queue_push_batch_bytea(qlog_queue, bytea[], qlog_key[], qlog_key[], qlog_json[], timestamptz, qlog_interval, qlog_interval, text, bigint) IS
+'This longer form adds on_duplicate and priority, and needs the privilege EXECUTE on
+  queue_push_batch_bytea_1_1 too.';
+GRANT EXECUTE ON FUNCTION queue_push_batch_bytea(qlog_queue, bytea[], qlog_key[], qlog_key[], qlog_json[], timestamptz, qlog_interval, qlog_interval, text, bigint) TO PUBLIC;
 
 CREATE FUNCTION queue_push_batch_json(queue_name qlog_queue, payloads qlog_json, partition qlog_key DEFAULT NULL::text,
                                       headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL, delay qlog_interval DEFAULT NULL,

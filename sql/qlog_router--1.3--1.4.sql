@@ -1,5 +1,5 @@
--- qlog_router 1.3 to 1.4: the history of jobs, which needs qlog 4.0 on the nodes. Each row begins with the number of its node.
--- PL/Proxy passes a node's warning of a gap on.
+-- qlog_router 1.3 to 1.4: the history of jobs and priorities, which need qlog 4.0 on the nodes. Each row of the history begins with
+-- the number of its node. PL/Proxy passes a node's warning of a gap on.
 \echo Use "ALTER EXTENSION qlog_router UPDATE" to load this file. \quit
 
 -- Returns the nodes whose history may have rows of a queue and a partition. NULL stands for all.
@@ -82,3 +82,53 @@ END;
 COMMENT ON FUNCTION queue_history_gaps(text, timestamptz, timestamptz) IS
 'Calls the function of qlog with this name on the right nodes.
 Each node has its own rows.';
+
+-- The pushes. A node's functions named *_1_1 serve only older routers.
+--
+-- A priority gets a further form that takes all ten arguments, as the packages give them. With defaults it would have to replace
+-- the longer form, and a router without the library could no longer restore a dump that has a GRANT or a REVOKE on that one.
+-- A node before version 4.0 lacks the argument, and so refuses the priority that it would ignore in a header.
+
+-- Returns the nodes of a call, if the caller may execute all these forms.
+CREATE FUNCTION qlog_router.permitted_nodes(nodes int[], released regprocedure[]) RETURNS SETOF int ROWS 1
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$ BEGIN
+	PERFORM qlog_router.check_execute(form) FROM unnest(released) AS form;
+	RETURN QUERY SELECT unnest(nodes);
+END $$;
+
+DO $pushes$
+DECLARE
+	script_path text := pg_catalog.current_setting('search_path');
+	schema text := pg_catalog.quote_ident(pg_catalog.current_schema());
+	form record;
+BEGIN
+	-- Other roles may have put functions and operators into the extension's schema.
+	SET LOCAL search_path = pg_catalog, pg_temp;
+	FOR form IN
+		WITH member AS (
+			SELECT p.* FROM pg_proc AS p
+			JOIN pg_depend AS d ON (d.classid, d.objid, d.deptype) = (p.tableoid, p.oid, 'e')
+			JOIN pg_extension AS e ON (e.oid, e.extname, e.extnamespace) = (d.refobjid, 'qlog_router', p.pronamespace))
+		SELECT proname, oidvectortypes(proargtypes) AS types,
+			regexp_replace(pg_get_function_identity_arguments(oid), '^queue', 'queue_name') AS declared,
+			CASE WHEN proretset THEN 'SETOF uuid' ELSE 'uuid' END AS result,
+			CASE WHEN proretset THEN 'batch_node($1, $3)' ELSE 'nodes_of($1, coalesce($3, ''''))' END AS nodes,
+			ARRAY(SELECT other.oid::regprocedure FROM member AS other
+			      WHERE other.proname IN (short.proname, (short.proname || '_1_1')::name) AND other.proargtypes[1] = short.proargtypes[1]
+			      ORDER BY other.pronargs, other.proname) AS released
+		FROM member AS short WHERE proname IN ('queue_push', 'queue_push_batch', 'queue_push_batch_bytea') AND pronargs = 8
+	LOOP
+		EXECUTE format($create$
+			CREATE OR REPLACE FUNCTION qlog_router.%2$s_1_1(int[], %3$s, text) RETURNS SETOF uuid LANGUAGE plproxy ROWS 10
+			SET DateStyle = ISO SET IntervalStyle = postgres
+			AS $body$ CLUSTER 'qlog'; RUN ON pg_catalog.unnest($1); SELECT * FROM %2$s($2, $3, $4, $5, $6, $7, $8, $9, $10); $body$;
+			CREATE FUNCTION %1$s.%2$s(%4$s, on_duplicate text, priority bigint) RETURNS %5$s LANGUAGE plproxy
+			SET search_path = pg_catalog, pg_temp SET DateStyle = ISO SET IntervalStyle = postgres
+			AS $body$ CLUSTER 'qlog'; RUN ON qlog_router.permitted_nodes(qlog_router.%6$s, %7$L);
+				SELECT * FROM %2$s($1, $2, $3, $4, $5, $6, $7, $8, $9, $10); $body$;
+			COMMENT ON FUNCTION %1$s.%2$s(%3$s, text, bigint) IS
+			'This longer form adds priority, and needs the privilege EXECUTE on the other forms too.'
+			$create$, schema, form.proname, form.types, form.declared, form.result, form.nodes, form.released);
+	END LOOP;
+	PERFORM set_config('search_path', script_path, true);
+END $pushes$;

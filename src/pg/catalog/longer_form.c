@@ -15,6 +15,8 @@
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
 
+#define SHORT_PUSH_ARGS 8		/* up to ttl */
+
 static bool
 longer_form_may_execute(Oid routine)
 {
@@ -29,19 +31,33 @@ longer_form_check_execute(Form_pg_proc routine)
 					   NameStr(routine->proname));
 }
 
-static void
+/* Returns false if there is no such routine. */
+static bool
 longer_form_check_signature(Oid schema, const char *name, const Oid *types, int nargs)
 {
 	HeapTuple	released = SearchSysCache3(PROCNAMEARGSNSP, CStringGetDatum(name), PointerGetDatum(buildoidvector(types, nargs)),
 										   ObjectIdGetDatum(schema));
 
 	if (!HeapTupleIsValid(released))
-		return;
+		return false;
 
 	/* Without a list of privileges, everybody may execute a routine. */
 	if (!heap_attisnull(released, Anum_pg_proc_proacl, NULL))
 		longer_form_check_execute((Form_pg_proc) GETSTRUCT(released));
 	ReleaseSysCache(released);
+	return true;
+}
+
+/* Everybody may execute the longer forms of a push, so they must not work without a form that holds their privilege. */
+static void
+longer_form_require_signature(Oid schema, const char *name, const Oid *types, int nargs)
+{
+	if (!longer_form_check_signature(schema, name, types, nargs))
+		ereport(ERROR,
+				(errcode(ERRCODE_UNDEFINED_FUNCTION),
+				 errmsg("the form of %s() with %d arguments is missing", name, nargs),
+				 errdetail("Its privilege EXECUTE decides who may call the longer form."),
+				 errhint("If that function of qlog was renamed or moved, undo this.")));
 }
 
 void
@@ -52,6 +68,7 @@ qlog_longer_form_check_push(FunctionCallInfo fcinfo, const char *name, Oid key_t
 	int			ntypes;
 
 	(void) get_func_signature(fcinfo->flinfo->fn_oid, &types, &ntypes);
+	Assert(ntypes > SHORT_PUSH_ARGS);
 
 	/*
 	 * A form for qlog_queue stands for a call of the function with the suffix _1_1, which has text
@@ -66,9 +83,9 @@ qlog_longer_form_check_push(FunctionCallInfo fcinfo, const char *name, Oid key_t
 		types[0] = TEXTOID;
 		types[2] = key_type;
 		types[3] = key_type;
-		longer_form_check_signature(schema, internal, types, ntypes);
+		longer_form_require_signature(schema, internal, types, SHORT_PUSH_ARGS + 1);
 	}
-	longer_form_check_signature(schema, name, types, ntypes - 1);
+	longer_form_require_signature(schema, name, types, SHORT_PUSH_ARGS);
 }
 
 void
@@ -77,7 +94,7 @@ qlog_longer_form_check_texts(FunctionCallInfo fcinfo, const char *name, int narg
 	static const Oid types[] = {TEXTOID, TEXTOID, TEXTOID};
 
 	Assert(nargs <= (int) lengthof(types));
-	longer_form_check_signature(get_func_namespace(fcinfo->flinfo->fn_oid), name, types, nargs);
+	(void) longer_form_check_signature(get_func_namespace(fcinfo->flinfo->fn_oid), name, types, nargs);
 }
 
 void
@@ -85,13 +102,13 @@ qlog_longer_form_check_seek(FunctionCallInfo fcinfo)
 {
 	static const Oid types[] = {TEXTOID, TEXTOID, TEXTOID, INT8OID, TIMESTAMPTZOID, BOOLOID};
 
-	longer_form_check_signature(get_func_namespace(fcinfo->flinfo->fn_oid), "queue_seek", types, lengthof(types));
+	(void) longer_form_check_signature(get_func_namespace(fcinfo->flinfo->fn_oid), "queue_seek", types, lengthof(types));
 }
 
 void
 qlog_longer_form_check_source(FunctionCallInfo fcinfo, const char *name)
 {
-	longer_form_check_signature(get_func_namespace(fcinfo->flinfo->fn_oid), name, NULL, 0);
+	(void) longer_form_check_signature(get_func_namespace(fcinfo->flinfo->fn_oid), name, NULL, 0);
 }
 
 bool

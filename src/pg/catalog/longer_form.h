@@ -25,7 +25,7 @@ extern void qlog_longer_form_check_seek(FunctionCallInfo fcinfo);
 extern void qlog_longer_form_check_answer(FunctionCallInfo fcinfo, const char *name);
 
 /*
- * The same for a push that ends with on_duplicate. Only the released form for its type of payload counts.
+ * The same for a push that takes on_duplicate. Only the short form for its type of payload counts.
  * That has key_type, which is text or text[], for the partitions and dedup ids.
  */
 extern void qlog_longer_form_check_push(FunctionCallInfo fcinfo, const char *name, Oid key_type);

@@ -4,7 +4,7 @@
  *
  * After GRANT ... ON ALL FUNCTIONS, a dump names each function of our extensions. The restore
  * installs today's version, which lacks some of them. Such a grant has nothing to give, so it is skipped.
- * A grant on a renamed function follows it, as it does in an update.
+ * A GRANT or a REVOKE follows a function that has a new name or a further argument.
  */
 #ifndef QLOG_CATALOG_OLD_GRANTS_H
 #define QLOG_CATALOG_OLD_GRANTS_H

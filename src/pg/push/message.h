@@ -72,6 +72,9 @@ extern void qlog_payload_check_size(const QlogPayload *payload);
 /* Set the headers from a qlog_json datum, detoasting it if needed. Raises 22P02 unless it is JSON. */
 extern void qlog_payload_headers(QlogPayload *payload, Datum headers);
 
+/* Return the priority in a payload's headers, which it must have. Raises 22023 for a bad one in a new message. */
+extern int8 qlog_payload_priority(const QlogPayload *payload);
+
 /*
  * Set the dedup id from a text datum, detoasting it into the current context if needed. Raises
  * 22023 if it is empty or too long.

@@ -154,6 +154,7 @@ qlog_tick_check(const QlogSchedule *schedule)
 
 	/* The time of the tick does not matter for these checks. */
 	qlog_payload_headers(&payload, tick_headers(schedule, 0));
+	(void) qlog_payload_priority(&payload);
 	qlog_payload_check_size(&payload);
 }
 

@@ -19,6 +19,7 @@
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
 #include "pg/push/numbers.h"
+#include "pg/push/priority.h"
 #include "pg/shared/gate.h"
 
 PG_FUNCTION_INFO_V1(queue_push_text);
@@ -30,6 +31,13 @@ PG_FUNCTION_INFO_V1(qlog_json_from_bytea);
 
 /* The first byte of a qlog_json that was cast from bytea. No text contains it. */
 #define BINARY_MARK '\0'
+
+/* The arguments that the longer declarations add. Those of queue_push_1_1 and of version 3.0 lack the last. */
+enum
+{
+	ARG_ON_DUPLICATE = QLOG_PUSH_ARGS,
+	ARG_PRIORITY
+};
 
 /* Only text is checked, because json and jsonb always hold JSON. */
 QlogPayload
@@ -68,9 +76,10 @@ push_admit_id(const QlogQueue *queue, QlogName name, const QlogHistory *history)
 		qlog_number_raise(queue, qc_id_number(history->id));
 }
 
-/* As qlog_push_args. on_duplicate is a text datum, or 0. first_due may be NULL. */
+/* As qlog_push_args. on_duplicate is a text datum, or 0. priority and first_due may be NULL. */
 static bool
-push_one(const NullableDatum *args, Oid payload_type, Datum on_duplicate, const QlogHistory *history, int64 *first_due, uint8 id[QLOG_UUID_SIZE])
+push_one(const NullableDatum *args, Oid payload_type, Datum on_duplicate, const NullableDatum *priority,
+		 const QlogHistory *history, int64 *first_due, uint8 id[QLOG_UUID_SIZE])
 {
 	QlogPayload payload = qlog_push_payload(args[QLOG_PUSH_PAYLOAD].value, payload_type);
 	QlogName	name = qlog_queue_name(args[QLOG_PUSH_QUEUE].value);
@@ -83,6 +92,8 @@ push_one(const NullableDatum *args, Oid payload_type, Datum on_duplicate, const 
 		partition = qlog_partition_name(args[QLOG_PUSH_PARTITION].value);
 	if (!args[QLOG_PUSH_HEADERS].isnull)
 		qlog_payload_headers(&payload, args[QLOG_PUSH_HEADERS].value);
+	if (priority != NULL)
+		qlog_priority_put(&payload, DatumGetInt64(priority->value));
 	if (!args[QLOG_PUSH_DEDUP_ID].isnull)
 		qlog_payload_dedup(&payload, args[QLOG_PUSH_DEDUP_ID].value);
 	qlog_queue_for_push(name, &queue);
@@ -108,25 +119,27 @@ push_one(const NullableDatum *args, Oid payload_type, Datum on_duplicate, const 
 bool
 qlog_push_args(const NullableDatum *args, Oid payload_type, const QlogHistory *history, int64 *first_due, uint8 id[QLOG_UUID_SIZE])
 {
-	return push_one(args, payload_type, (Datum) 0, history, first_due, id);
+	return push_one(args, payload_type, (Datum) 0, NULL, history, first_due, id);
 }
 
-/* The longer declarations end with on_duplicate. Their types qlog_queue and qlog_key are stored as text is. */
+/* The types qlog_queue and qlog_key of the longer declarations are stored as text is. */
 static Datum
 push_call(FunctionCallInfo fcinfo, Oid payload_type)
 {
 	pg_uuid_t  *id = palloc(sizeof(pg_uuid_t));
 	Datum		on_duplicate = (Datum) 0;
+	const NullableDatum *priority = NULL;
 
 	if (PG_NARGS() > QLOG_PUSH_ARGS)
 	{
 		qlog_longer_form_check_push(fcinfo, "queue_push", TEXTOID);
-		on_duplicate = PG_ARGISNULL(QLOG_PUSH_ARGS) ? (Datum) 0 : PG_GETARG_DATUM(QLOG_PUSH_ARGS);
+		on_duplicate = PG_ARGISNULL(ARG_ON_DUPLICATE) ? (Datum) 0 : PG_GETARG_DATUM(ARG_ON_DUPLICATE);
+		priority = qlog_arg_given(fcinfo, ARG_PRIORITY) ? &fcinfo->args[ARG_PRIORITY] : NULL;
 	}
 	qlog_enter("queue_push()");
 	qlog_require(fcinfo, QLOG_PUSH_QUEUE, "queue");
 	qlog_require(fcinfo, QLOG_PUSH_PAYLOAD, "payload");
-	push_one(qlog_args_padded(fcinfo, QLOG_PUSH_ARGS), payload_type, on_duplicate, NULL, NULL, id->data);
+	push_one(qlog_args_padded(fcinfo, QLOG_PUSH_ARGS), payload_type, on_duplicate, priority, NULL, NULL, id->data);
 	PG_RETURN_UUID_P(id);
 }
 

@@ -19,7 +19,7 @@
 #include "pg/catalog/longer_form.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
-#include "pg/push/message.h"
+#include "pg/push/priority.h"
 #include "pg/shared/gate.h"
 
 #include "core/base/json.h"
@@ -33,7 +33,8 @@ enum
 	ARG_DEDUP_IDS,
 	ARG_HEADERS,
 	ARG_TIMES,					/* deliver_at, delay, ttl */
-	ARG_ON_DUPLICATE = ARG_TIMES + QLOG_TIME_COUNT	/* of the longer declarations */
+	ARG_ON_DUPLICATE = ARG_TIMES + QLOG_TIME_COUNT,	/* of the longer declarations */
+	ARG_PRIORITY
 };
 
 /* Arguments of queue_push_batch_json. */
@@ -149,7 +150,9 @@ typedef struct Batch
 	Elements	headers;
 	const NullableDatum *times;
 	bool		binary;
-	QlogPayload common;			/* what on_duplicate sets */
+	bool		has_priority;
+	int64		priority;
+	QlogPayload common;			/* what on_duplicate and the priority set */
 } Batch;
 
 /* Find the partition of message i. *target holds that of message i - 1 and is reused if it fits. */
@@ -177,13 +180,19 @@ static void
 push_element(const Batch *batch, int i, const QlogTarget *target, pg_uuid_t *id)
 {
 	struct varlena *value = PG_DETOAST_DATUM_PACKED(batch->payloads.values[i]);
-	QlogPayload payload = {.data = VARDATA_ANY(value), .len = VARSIZE_ANY_EXHDR(value),
-		.binary = batch->binary, .on_duplicate = batch->common.on_duplicate, .replacer = batch->common.replacer};
+	QlogPayload payload = batch->common;
 
+	payload.data = VARDATA_ANY(value);
+	payload.len = VARSIZE_ANY_EXHDR(value);
+	payload.binary = batch->binary;
 	if (!batch->binary)
 		qlog_json_check(payload.data, (int) payload.len);
 	if (batch->headers.given && !batch->headers.nulls[i])
+	{
 		qlog_payload_headers(&payload, batch->headers.values[i]);
+		if (batch->has_priority)
+			qlog_priority_put(&payload, batch->priority);
+	}
 	if (batch->dedup_ids.given && !batch->dedup_ids.nulls[i])
 		qlog_payload_dedup(&payload, batch->dedup_ids.values[i]);
 	qlog_push(target, &payload, id->data);
@@ -234,6 +243,12 @@ push_batch(FunctionCallInfo fcinfo, bool binary, MemoryContext result_context)
 	batch_check_length(&batch.partitions, &batch.payloads, "partitions");
 	batch_check_length(&batch.headers, &batch.payloads, "headers");
 	batch_check_length(&batch.dedup_ids, &batch.payloads, "dedup_ids");
+	batch.has_priority = qlog_arg_given(fcinfo, ARG_PRIORITY);
+	if (batch.has_priority)
+	{
+		batch.priority = PG_GETARG_INT64(ARG_PRIORITY);
+		qlog_priority_put(&batch.common, batch.priority);
+	}
 	ids = batch_make_ids(result_context, batch.payloads.n);
 	if (ids->n > 0)
 	{

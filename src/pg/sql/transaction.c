@@ -26,7 +26,7 @@
 #include "pg/catalog/partition.h"
 #include "pg/answer/late_answer.h"
 #include "pg/answer/lease.h"
-#include "pg/push/message.h"
+#include "pg/push/priority.h"
 #include "pg/answer/run.h"
 #include "pg/shared/gate.h"
 
@@ -47,6 +47,7 @@ typedef enum Member
 	MEMBER_DELAY,
 	MEMBER_TTL,
 	MEMBER_ON_DUPLICATE,
+	MEMBER_PRIORITY,
 	MEMBER_LEASE_ID,
 	MEMBER_MESSAGE_IDS,
 	MEMBER_COUNT
@@ -54,13 +55,13 @@ typedef enum Member
 
 static const char *const member_names[MEMBER_COUNT] = {
 	"op", "queue", "payload", "partition", "headers", "dedup_id", "deliver_at", "delay", "ttl",
-	"on_duplicate", "lease_id", "message_ids"
+	"on_duplicate", "priority", "lease_id", "message_ids"
 };
 
 #define PUSH_MEMBERS ((1 << MEMBER_OP) | (1 << MEMBER_QUEUE) | (1 << MEMBER_PAYLOAD) | \
 					  (1 << MEMBER_PARTITION) | (1 << MEMBER_HEADERS) | (1 << MEMBER_DEDUP_ID) | \
 					  (1 << MEMBER_DELIVER_AT) | (1 << MEMBER_DELAY) | (1 << MEMBER_TTL) | \
-					  (1 << MEMBER_ON_DUPLICATE))
+					  (1 << MEMBER_ON_DUPLICATE) | (1 << MEMBER_PRIORITY))
 #define ACK_MEMBERS ((1 << MEMBER_OP) | (1 << MEMBER_LEASE_ID) | (1 << MEMBER_MESSAGE_IDS))
 
 /* A valid JSON value inside the argument, without white space around it. */
@@ -208,6 +209,19 @@ transaction_time_member(const Operation *operation, Member member)
 	return result;
 }
 
+/* Parse the priority. A number beyond 64 bits saturates, and so is out of range too. */
+static int64
+transaction_priority_member(const Operation *operation)
+{
+	JsonPart	value = operation->members[MEMBER_PRIORITY];
+	char	   *end;
+	int64		priority = strtoll(pnstrdup(value.text, value.len), &end, 10);
+
+	if (*end != '\0')
+		transaction_refuse(operation, "Member \"priority\" must be an integer.");
+	return priority;
+}
+
 /* Parse lease_id. It may be a string, for clients whose numbers have only 53 bits. */
 static uint64
 transaction_lease_member(const Operation *operation)
@@ -286,6 +300,8 @@ transaction_stage_push(const Operation *operation)
 		payload.headers = operation->members[MEMBER_HEADERS].text;
 		payload.headers_len = operation->members[MEMBER_HEADERS].len;
 	}
+	if (transaction_has_member(operation, MEMBER_PRIORITY))
+		qlog_priority_put(&payload, transaction_priority_member(operation));
 	qlog_queue_for_push(name, &queue);
 	if (transaction_has_member(operation, MEMBER_ON_DUPLICATE))
 		qlog_payload_on_duplicate(&payload, transaction_string_member(operation, MEMBER_ON_DUPLICATE), &queue, name);

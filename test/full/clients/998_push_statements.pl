@@ -48,7 +48,7 @@ my $rest = 'qlog_json, timestamptz, qlog_interval, qlog_interval';
 my $form = "queue_push(text, qlog_json, text, text, $rest)";
 my $only_those = qq{revoke execute on all functions in schema public from public;
 	grant execute on function $form, queue_push_1_1(text, qlog_json, text, text, $rest, text),
-		queue_push(qlog_queue, qlog_json, qlog_key, qlog_key, $rest, text), qlog_interval_in, qlog_json_in to app};
+		queue_push(qlog_queue, qlog_json, qlog_key, qlog_key, $rest, text, bigint), qlog_interval_in, qlog_json_in to app};
 
 # Returns the lines of a program on a new installation.
 sub lines

@@ -25,7 +25,7 @@ END { local $? = $?; $runner->kill_kill(grace => 1) if $runner; }
 
 page_database($node, $_) foreach qw(pasted shop);
 page_sql_ok($node, 'pasted', $page, 'app');
-block_sql_ok($node, 'pasted', $_, 'app') foreach @recipes;
+block_sql_ok($node, 'pasted', $_, 'app') foreach @recipes, example_block('raise_priority.sql');
 
 sub session { return QlogWire->to($node, dbname => 'shop', user => 'app') }
 
@@ -115,13 +115,28 @@ subtest "the limits of the page's queues" => sub {
 	is($pop->(q{'renders', 5}), 'ann ann ann ann ann', 'a tenant who is alone gets the workers');
 	$push->('renders', q{'bob'}, 20);
 	is($pop->(q{'renders'}), 'bob', 'a tenant with fewer leases is preferred') foreach 1, 2;
+};
 
-	$pasted->value(q{select queue_create(name, '{"concurrency_limit": 2}') from unnest(array['reports', 'prints']) name});
-	$push->('reports', q{'bulk'}, 1000);
-	$push->('prints', q{'tenant ' || n}, 200);
-	$push->($_, q{'urgent'}, 1) foreach qw(reports prints);
-	is($pop->(q{'reports', 2}), 'bulk urgent', 'an urgent partition passes the backlog');
-	is($pop->(q{'prints', partition => 'urgent'}), 'urgent', 'and all other partitions, if the pop names it');
+subtest 'raising a job' => sub {
+	my $pasted = QlogWire->to($node, dbname => 'pasted', user => 'app');
+	my $push = sub { $pasted->value("select queue_push('raised', $_[0])") };
+	my $raise = sub { $pasted->value("select raise_priority('raised', '$_[0]', $_[1])") };
+	my ($running, $plain, $low, $delayed, $named) =
+	  map { $push->($_) } q{'1'}, q{'2'}, q{'3', headers => '{"h": 1}', priority => -5}, q{'4', delay => '1 h'}, q{'5', 'ann', priority => -9};
+
+	$pasted->value(q{select queue_pop('raised', lease => '1 h')});
+	is(join('', map { $raise->($_, 1) } $running, $low, $delayed, $named), 'fttf', 'a waiting or delayed job without a partition is raised');
+	is($pasted->value(qq{select state from qlog_messages where queue = 'raised' and message_id = '$delayed'}), 'delayed', 'the delay stays');
+	is($pasted->value(q{select message_id || (headers->>'h') from queue_pop('raised')}), "${low}1", 'and so do the id and the headers');
+
+	$push->(q{'6', dedup_id => 'a'});
+	$push->(q{'6', dedup_id => 'a', priority => 2, on_duplicate => 'replace'});
+	is($pasted->value(q{select string_agg(payload::text, ' ') from generate_series(1, 9) n, queue_pop('raised', least(n, 1))}), '6 2 5',
+		'a replacement raises a job too');
+
+	$push->(q{'7'});
+	$push->($_) foreach q{'8', 'bob'}, q{'9', 'bob', priority => 1};
+	is($pasted->value(q{select payload from queue_pop('raised')}), 8, 'and so does an urgent job behind it');
 };
 
 subtest 'windows of time' => sub {

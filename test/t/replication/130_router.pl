@@ -85,6 +85,16 @@ gives(q{
 	select count(*) from queue_push_batch_bytea('e', array['a', 'b']::bytea[], dedup_ids => '{t,t}', on_duplicate => 'replace');
 	select coalesce(payload::text, payload_bytes::text) from queue_pop('e', 10, auto_ack => true)},
 	'2 2 2 4 \x62', 'a push can replace');
+
+# The arguments between the payload and the priority.
+my $gaps = join ', ', ('null') x 7;
+gives(qq{
+	select queue_push('e', '1'), queue_push('e', '2', headers => '{"qlog_priority": 1}'), queue_push('e', '3', $gaps, 2) \gset
+	select count(*) from queue_push_batch('e', '{4}', $gaps, 3);
+	select payload from generate_series(1, 4) n, queue_pop('e', least(n, 1), auto_ack => true)}, '1 4 3 2 1', 'a priority is passed on');
+is($router->sqlstate("select queue_push('e', '1', $gaps, 101)"), '22023', 'a bad one is refused');
+is($router->sql(q{select count(*) from pg_proc where prolang = (select oid from pg_language where lanname = 'plproxy') and prosrc ~ 'queue_push\w*_1_1'}),
+	0, "no push calls a node's function named _1_1");
 gives(q{
 	select queue_push('e', '1') \gset
 	select lease_id from queue_pop('e') \gset
@@ -277,6 +287,12 @@ foreach my $case ([ 'c', 'reset all', '3 min' ], [ 'e', 'reset all', '3 min' ], 
 $router->sql('create role app login; grant usage on foreign server qlog to app');
 on_nodes('create role app login');
 is($router->sqlstate("set role app; select queue_push('e', '1')"), '42501', 'the router lends no privilege');
+foreach my $form ('(text, text, text, text, json, timestamptz, interval, interval)', '_1_1(text, text, text, text, json, timestamptz, interval, interval, text)',
+	'(qlog_queue, text, qlog_key, qlog_key, qlog_value, timestamptz, interval, interval, text)')
+{
+	like(($router->psql('postgres', "begin; revoke execute on function queue_push$form from public; set role app; select queue_push('e', '1', $gaps, 1)"))[2],
+		qr/permission denied for function queue_push/, "a priority is no way around a REVOKE on queue_push$form");
+}
 is($router->sqlstate("set role app; select qlog_router.place('x', '{0}')"), '42501', 'an application cannot place queues');
 gives(q{
 	select queue_grant('e', 'app', 'push'); set role app;
