@@ -14,6 +14,8 @@ from conftest import ADMIN, PATIENCE, Shop, direct_url
 from kombu import Connection, Queue
 from qlog_pg.celery import Transport, send_through
 
+PRIORITIES = "SELECT (headers->>'qlog_priority')::int FROM qlog.qlog_messages WHERE queue = 'QUEUE' ORDER BY message_id"
+
 
 @pytest.fixture
 def atomic(shop: Shop) -> Any:
@@ -86,7 +88,24 @@ def test_an_eta_waits_in_the_server_until_a_purge(shop: Shop) -> None:
 def test_priorities_cause_one_warning(shop: Shop, caplog: Any) -> None:
     for priority in (3, 9):
         shop.send("note", "urgent", priority=priority)
-    assert (caplog.text.count("ignores priorities"), shop.states()) == (1, ["ready", "ready"])
+    assert (caplog.text.count("ignores priorities"), shop.sql(PRIORITIES)) == (1, [(None,), (None,)])
+
+
+@pytest.mark.parametrize("order, stored", [("higher_first", [None, 3, 100, 100]), ("lower_first", [None, -3, -100, -100])])
+def test_the_option_priorities(shop: Shop, order: str, stored: list[int | None]) -> None:
+    shop.configure(broker_transport_options={"priorities": order})
+    with psycopg.connect() as db, send_through(db):
+        for priority in (0, 3):
+            shop.send("note", "x", priority=priority)
+    for priority in (100, 255):
+        shop.send("note", "x", priority=priority)
+    assert shop.sql(PRIORITIES) == [(each,) for each in stored]
+
+
+def test_an_unknown_order_of_priorities_is_refused(shop: Shop) -> None:
+    shop.configure(broker_transport_options={"priorities": True})
+    with pytest.raises(ValueError, match="higher_first or lower_first"):
+        shop.send("note", "x")
 
 
 def test_more_queues_than_one_pop_takes(shop: Shop) -> None:

@@ -17,6 +17,16 @@ CONTROL_QUEUES = "SELECT queue FROM qlog.qlog_queues WHERE queue LIKE '%QUEUE.pi
 DEAD = "SELECT headers->>'task', reason FROM qlog.qlog_dead_letters WHERE queue = 'QUEUE' ORDER BY 1"
 
 
+@pytest.mark.parametrize("order, runs", [("higher_first", ["9", "3", "0"]), ("lower_first", ["0", "3", "9"])])
+def test_priorities(shop: Shop, order: str, runs: list[str]) -> None:
+    shop.configure(broker_transport_options={"priorities": order})
+    for priority in (3, 0, 9):
+        shop.send("note", str(priority), priority=priority)
+    shop.worker("solo")
+    until(lambda: len(shop.runs()) == 3)
+    assert (shop.folder / "runs").read_text().split() == runs
+
+
 @pytest.mark.parametrize("pool", ["prefork", "threads", "solo"])
 def test_features(shop: Shop, pool: str) -> None:
     worker = shop.worker(pool)

@@ -63,7 +63,7 @@ SKIP:
 {
 	skip 'this PostgreSQL has no PL/Proxy', 6 unless $node->sql("select count(*) from pg_available_extensions where name = 'plproxy'");
 	my $address = $node->connstr;
-	my $needs_update = qr/^42883 the history needs qlog_router 1\.4.*ALTER EXTENSION qlog_router UPDATE.*ALTER EXTENSION qlog UPDATE/;
+	my $needs_update = qr/^42883 the history and priorities need qlog_router 1\.4.*ALTER EXTENSION qlog_router UPDATE.*ALTER EXTENSION qlog UPDATE/;
 
 	$node->sql('create database router');
 	$node->safe_psql('router', qq{create extension qlog_router version '1.3' cascade;

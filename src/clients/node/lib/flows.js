@@ -2,11 +2,13 @@
 // option flow adds the members.
 'use strict';
 
+const { REQUIRE_PRIORITIES } = require('./db/extension');
 const { parse, toJson } = require('./db/json');
 const { watching } = require('./db/watching');
 const { selectRows } = require('./orm/caller');
 const { poll } = require('./orm/polling');
 const { keyText } = require('./rules/keys');
+const { checkHeaders, checkPriority, withPriority } = require('./rules/priority');
 const { declaredOptions, nameOf } = require('./rules/queues');
 const { refuseUnknown } = require('./rules/option_names');
 const { checkLargeIntegers } = require('./rules/settings');
@@ -40,10 +42,10 @@ const CANCEL = 'SELECT qlog_jobs.flow_cancel($1::text::uuid) AS cancelled';
 /**
  * Returns the parameters of flow_set(): the deadline as a time and as a duration, and the headers.
  * @param {import('..').FlowOptions['deadline']} deadline
- * @param {unknown} headers
+ * @param {string | null} headers As JSON.
  */
 function extras(deadline, headers) {
-  const json = headers == null ? '' : toJson(headers);
+  const json = headers ?? '';
   const date = asDate(deadline);
   if (date) return [date.toISOString(), '', json];
   return ['', toInterval('deadline', deadline ?? ''), json];
@@ -73,10 +75,13 @@ const flowOpen = async (db, queue, payload, options = {}) => {
     keep = '1 day',
     deadline,
     headers: own,
+    priority: givenPriority,
     ...unknown
   } = options;
   refuseUnknown(unknown);
-  const headers = await followUpHeaders(db, own);
+  const priority = checkPriority(givenPriority);
+  const traced = await followUpHeaders(db, own);
+  const headers = withPriority(traced == null ? null : checkHeaders(toJson(traced)), priority);
   const values = [
     nameOf(queue),
     toJson(payload),
@@ -86,6 +91,7 @@ const flowOpen = async (db, queue, payload, options = {}) => {
   ];
 
   const [{ transaction }] = await selectRows(db, `SELECT ${TRANSACTION} AS transaction`, []);
+  if (priority !== null) await selectRows(db, REQUIRE_PRIORITIES, [nameOf(queue)]);
   const declared = declaredOptions(queue);
   if (declared !== null) await selectRows(db, DECLARE, [nameOf(queue), declared]);
 

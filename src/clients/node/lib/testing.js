@@ -5,6 +5,7 @@ const { AssertionError } = require('node:assert');
 const { inspect, isDeepStrictEqual } = require('node:util');
 const { hasBigInt, parse, stringify, toBuffer } = require('./db/json');
 const { selectRows } = require('./orm/caller');
+const { priorityOf, withoutPriority } = require('./rules/priority');
 const { nameOf } = require('./rules/queues');
 const { asDate } = require('./time/durations');
 
@@ -16,16 +17,18 @@ const PUSHED = `
          headers::text, payload::text, encode(payload_bytes, 'hex') AS hex,
          CASE WHEN state IN ('uncommitted', 'delayed') THEN visible_at END AS "deliverAt"
   FROM qlog.qlog_messages WHERE queue = $1 AND state <> 'dead'`;
-const FIELDS = ['messageId', 'partition', 'dedupId', 'headers', 'payload', 'deliverAt'];
+const FIELDS = ['messageId', 'partition', 'dedupId', 'headers', 'priority', 'payload', 'deliverAt'];
 
 /**
  * @param {any} row Of PUSHED.
  * @returns {Pushed}
  */
 function toPushed({ hex, ...row }) {
+  const headers = parse(row.headers ?? 'null');
   return {
     ...row,
-    headers: parse(row.headers ?? 'null'),
+    headers: withoutPriority(headers),
+    priority: priorityOf(headers),
     payload: hex === null ? parse(row.payload ?? 'null') : Buffer.from(hex, 'hex'),
     deliverAt: row.deliverAt && new Date(row.deliverAt),
   };

@@ -52,13 +52,14 @@ class AsyncRunner(RunnerBase):
         headers: Any = None,
         partition: str = "",
         dedup_id: str | None = None,
+        priority: int | None = None,
         dumps: Callable[[Any], str] = json.dumps,
         events: Events | None = None,
         replay: bool = False,
     ) -> Any:
         """See Runner.run_job. Here db is asynchronous."""
         queue, dumps = name_and_dumps(queue, dumps)
-        row = made_up_row(payload, dumps, partition, attempt, headers, dedup_id)
+        row = made_up_row(payload, dumps, partition, attempt, headers, dedup_id, priority)
 
         # In a task of its own, the handler has its own context variables.
         return await asyncio.create_task(

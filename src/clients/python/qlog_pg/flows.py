@@ -15,7 +15,8 @@ from .call import watching
 from .db.extension import FIND_JOBS
 from .orm.caller import blocking, fetch_async, fetch_truth
 from .orm.polling import poll
-from .producer import Key, declare, key_text
+from .producer import Key, declare, key_text, require_priorities
+from .rules.priority import check_headers, check_priority, with_priority
 from .rules.queues import T, TypedQueue, name_and_dumps, strict_dumps
 from .time.durations import Duration, as_text
 
@@ -80,6 +81,7 @@ async def flow_open_async(
     keep: Duration | None = None,
     deadline: datetime | Duration | None = None,
     headers: Mapping[str, Any] | None = None,
+    priority: int | None = None,
     dumps: Callable[[Any], str] = strict_dumps,
 ) -> UUID:
     """Open a flow in a transaction, and return its id. Push its members before the commit.
@@ -87,7 +89,7 @@ async def flow_open_async(
     on_failure: what happens if a member becomes a dead letter or is deleted. With "hold" the flow
                 waits for help, with "continue" it finishes without that member, and with "stop"
                 it stops. A flow that stops deletes its unfinished members and pushes its follow-up.
-    partition, headers: those of the follow-up.
+    partition, headers, priority: those of the follow-up.
     keep:       how long the flow is kept after its end.
     deadline:   when the flow stops, as a time or as a duration from now.
 
@@ -95,7 +97,9 @@ async def flow_open_async(
     message with this queue and payload, which is pushed when all members have ended.
     """
     name, dumps = name_and_dumps(queue, dumps)
-    headers_text = None if headers is None else dumps(dict(headers))
+    priority = check_priority(priority)
+    own = None if headers is None else check_headers(dumps(dict(headers)))
+    headers_text = with_priority(own, priority)
 
     # These are the parameters of flow_set(). The follow-up continues the caller's trace.
     extras = {
@@ -112,6 +116,8 @@ async def flow_open_async(
     }
 
     [(values["transaction"],)] = await fetch_async(db, f"SELECT {_TRANSACTION}", {}, FIND_JOBS)
+    if priority is not None:
+        await require_priorities(db, queue)
     await declare(db, queue)
 
     # Most flows need no call of flow_set().

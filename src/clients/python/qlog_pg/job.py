@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import threading
 from datetime import datetime, timezone
+from functools import cached_property
 from typing import (
     TYPE_CHECKING,
     Any,
@@ -20,6 +21,7 @@ from uuid import UUID
 
 from .db.waiting import run_blocking
 from .rules.lease import ATTEMPT, BYTES, DEDUP_ID, HEADERS, ID, PARTITION, PUSHED_AT, Row
+from .rules.priority import split_priority
 from .rules.tries import StepOptions
 from .time.durations import Duration
 
@@ -142,7 +144,12 @@ class _Message(_OfCall, Generic[T]):
 
     @property
     def headers(self) -> Any:
-        return json.loads(self._row[HEADERS] or "null")
+        return split_priority(json.loads(self._row[HEADERS] or "null"))[0]
+
+    @cached_property
+    def priority(self) -> int:
+        """The one that the job was pushed with."""
+        return split_priority(json.loads(self._row[HEADERS] or "null"))[1]
 
     @property
     def dedup_id(self) -> str | None:

@@ -8,6 +8,7 @@ from typing import Any
 from uuid import UUID
 
 from .orm.caller import blocking, fetch_async
+from .rules.priority import split_priority
 from .rules.queues import TypedQueue, as_fields, name_of, typed_dumps
 
 Fields = dict[str, Any]
@@ -22,7 +23,7 @@ _PUSHED = """
          LATERAL (SELECT CASE WHEN state IN ('uncommitted', 'delayed') THEN visible_at END)
              AS delayed (deliver_at)
     WHERE queue = CAST(%(queue)s AS text) AND state <> 'dead'"""
-_FIELDS = ("message_id", "partition", "dedup_id", "headers", "payload", "deliver_at")
+_FIELDS = ("message_id", "partition", "dedup_id", "headers", "priority", "payload", "deliver_at")
 
 
 async def assert_pushed_async(
@@ -36,8 +37,8 @@ async def assert_pushed_async(
     """Fail unless the queue has such a message, or exactly `count` of them. Return those.
 
     It sees unfinished messages, also those of the open transaction. The fields are message_id,
-    partition, dedup_id, headers and deliver_at. Each expectation is a value, or a function that
-    tests one. A payload may be a dataclass or a pydantic model, as in Queue.push().
+    partition, dedup_id, headers, priority and deliver_at. Each expectation is a value, or a
+    function that tests one. A payload may be a dataclass or a pydantic model, as in Queue.push().
     """
     queue = name_of(queue)
     unknown = fields.keys() - _FIELDS
@@ -69,11 +70,13 @@ def _message_of(row: Any) -> Fields:
     # the driver to load timestamps as another type than datetime.
     if seconds is not None and not isinstance(deliver_at, datetime):
         deliver_at = datetime.fromtimestamp(float(seconds), timezone.utc)
+    headers, priority = split_priority(json.loads(headers or "null"))
     return {
         "message_id": UUID(message_id),
         "partition": partition,
         "dedup_id": dedup_id,
-        "headers": json.loads(headers or "null"),
+        "headers": headers,
+        "priority": priority,
         "payload": json.loads(payload or "null")
         if hex_digits is None
         else bytes.fromhex(hex_digits),

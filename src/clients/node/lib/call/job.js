@@ -1,6 +1,8 @@
 // What a handler gets: a job or a batch. index.d.ts describes their members.
 'use strict';
 
+const { priorityOf, withoutPriority } = require('../rules/priority');
+
 /** @typedef {import('./call').Call} Call */
 
 /** The fields of the message are its own properties. All else is made at its first use. */
@@ -31,7 +33,8 @@ class Job {
     this.attempt = message.attempt;
     this.payload = message.payload ?? null;
     this.payload_bytes = hex === undefined ? null : Buffer.from(hex, 'hex');
-    this.headers = message.headers ?? null;
+    this.headers = withoutPriority(message.headers);
+    this.priority = priorityOf(message.headers);
     this.dedup_id = message.dedup_id ?? null;
     this.lease_id = lease.id;
   }

@@ -9,10 +9,10 @@ const GROUP_LOCK_MS = 50;
 
 // One message or one queue can cause these errors, and they never come after the commit. Severities
 // cannot serve for this, because they are translated, and a pooler has errors of its own.
-const REFUSALS = /^(22|23|42|54|55|53[124]00|40001|40P01)/;
+const REFUSALS = /^(0A|22|23|42|54|55|53[124]00|40001|40P01)/;
 
 // These come before the commit too, but would meet each push on the connection.
-const REFUSALS_OF_ALL = /^(0A|25|26|3F|57P03|QL)/;
+const REFUSALS_OF_ALL = /^(25|26|3F|57P03|QL)/;
 
 /** The message may or may not be stored. It is not sent again. */
 class OutcomeUnknown extends Error {

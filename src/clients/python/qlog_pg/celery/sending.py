@@ -10,17 +10,43 @@ from kombu.utils.json import dumps
 from psycopg import errors
 
 from ..db.extension import JSON_TYPE
-from .database import Database
+from ..rules.priority import PRIORITY_MAX
+from .database import Database, warn_once
 from .routes import PRIVATE_NAME, Routes
 from .transaction import Transaction
 
-_PUSH = f"""SELECT qlog.queue_push(%(queue)s::text, %(payload)s::{JSON_TYPE}, NULL, NULL,
-    %(headers)s::json, %(eta)s::timestamptz, NULL, %(ttl)s::interval)::text"""
+_ARGUMENTS = f"""%(queue)s::text, %(payload)s::{JSON_TYPE}, NULL, NULL,
+    %(headers)s::json, %(eta)s::timestamptz, NULL, %(ttl)s::interval"""
+
+# The values of the transport option `priorities`: RabbitMQ's order, and that of Redis.
+SIGNS = {"higher_first": 1, "lower_first": -1}
 
 # The lock keeps a late reply from creating a queue again that is just being dropped.
-_PUSH_IF_DECLARED = f"""{_PUSH}, expires_at < now() FROM (
+_PUSH_IF_DECLARED = """{push}, expires_at < now() FROM (
     SELECT expires_at FROM qlog_celery.binding
     WHERE exchange = '' AND queue = %(queue)s FOR KEY SHARE) AS b"""
+
+
+def priority_of(message: Any, order: str | None) -> int:
+    """Return qlog's priority for a message. Celery's brokers disagree on what its number means."""
+    given = message["properties"].get("priority")
+    if not given:
+        return 0
+    if order is None:
+        warn_once(
+            "qlog ignores priorities until you set the transport option priorities to "
+            "higher_first, as in RabbitMQ, or to lower_first, as in Redis"
+        )
+        return 0
+    if abs(int(given)) > PRIORITY_MAX:
+        warn_once(f"qlog takes each priority beyond {PRIORITY_MAX} for {PRIORITY_MAX}")
+    return SIGNS[order] * max(-PRIORITY_MAX, min(int(given), PRIORITY_MAX))
+
+
+def _push(priority: int) -> str:
+    """Only a priority needs the longer form, which qlog 3.0 lacks."""
+    rest = f", NULL, {priority}" if priority else ""
+    return f"SELECT qlog.queue_push({_ARGUMENTS}{rest})::text"
 
 
 def _with_zone(eta: str) -> str:
@@ -30,7 +56,7 @@ def _with_zone(eta: str) -> str:
 
 
 def send_task(
-    database: Database, queue: str, message: Any, transaction: Transaction | None
+    database: Database, queue: str, message: Any, priority: int, transaction: Transaction | None
 ) -> None:
     headers = message["headers"]
     values = {
@@ -41,9 +67,9 @@ def send_task(
         "ttl": None,  # A worker must get an expired task, to mark its result as revoked.
     }
     if transaction is None:
-        database.run(_PUSH, **values)
+        database.run(_push(priority), **values)
         return
-    sql = f"{_PUSH} WHERE current_database() = %(database)s::text"
+    sql = f"{_push(priority)} WHERE current_database() = %(database)s::text"
     if transaction.run(sql, **values, database=database.name):
         return
 
@@ -55,17 +81,17 @@ def send_task(
         )
 
 
-def send_other(database: Database, routes: Routes, queue: str, message: Any) -> bool:
+def send_other(database: Database, routes: Routes, queue: str, message: Any, priority: int) -> bool:
     """Push a command, a reply, an event, or a message that is not Celery's. May it be read?"""
     expiration = message["properties"].get("expiration")
     ttl = f"{max(float(expiration), 1):f} ms" if expiration else None
     values = {"queue": queue, "payload": dumps(message), "headers": None, "eta": None, "ttl": ttl}
     if not PRIVATE_NAME.search(queue):
-        database.run(_PUSH, **values)
+        database.run(_push(priority), **values)
         return True
     if routes.table.is_usable():
         with contextlib.suppress(errors.InsufficientPrivilege):
-            pushed = routes.table.run(_PUSH_IF_DECLARED, **values)
+            pushed = routes.table.run(_PUSH_IF_DECLARED.format(push=_push(priority)), **values)
             return any(not is_abandoned for _, is_abandoned in pushed)
     routes.warn_of_no_control()
     return False

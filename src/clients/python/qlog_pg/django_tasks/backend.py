@@ -1,7 +1,7 @@
 """Enqueueing Django's tasks, and reading their results.
 
 A payload has the keys task, args, kwargs, enqueued_at and run_after. An outcome repeats them, and
-adds return_value and worker.
+adds return_value, worker and priority.
 """
 
 from __future__ import annotations
@@ -33,6 +33,7 @@ from ..orm.caller import blocking, fetch_async
 from ..outcomes import Status, job_status
 from ..producer import push
 from ..rules.errors import sqlstate
+from ..rules.priority import is_priority, split_priority
 from .declared import declared_task
 from .failure import read_failure
 
@@ -51,7 +52,7 @@ _THE_MESSAGE = (
 # A message does not name its lease, but shows the end of it. That is NULL until the pop commits.
 # Each scan converts the end from a monotonic clock, so the two may differ by microseconds.
 _PAYLOAD_AND_TIMES = f"""
-    SELECT payload::text, pushed_at,
+    SELECT payload::text, headers::text, pushed_at,
         CASE state WHEN 'leased' THEN
             (SELECT leased_at FROM qlog.qlog_leases AS lease
              WHERE lease.queue = message.queue
@@ -126,8 +127,7 @@ def _encoded(payload: dict[str, Any]) -> str:
 
 
 class Backend(BaseTaskBackend):  # type: ignore[misc]
-    supports_defer = supports_async_task = supports_get_result = True
-    supports_priority = False
+    supports_defer = supports_async_task = supports_get_result = supports_priority = True
 
     def __init__(self, alias: str, params: dict[str, Any]) -> None:
         super().__init__(alias, params)
@@ -200,10 +200,17 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
             "run_after": run_after,
         }
         deliver_at = datetime.fromisoformat(run_after) if run_after else None
+        priority = int(task.priority)  # Django also accepts 5.0.
         with self.explaining_errors():
             message_id = push(
-                self.connection, task.queue_name, payload, dumps=_encoded, deliver_at=deliver_at
+                self.connection,
+                task.queue_name,
+                payload,
+                dumps=_encoded,
+                deliver_at=deliver_at,
+                priority=priority,
             )
+        payload["priority"] = priority
         result = self.result_of(task, task.queue_name, message_id, payload, bare_status("ready", 0))
         task_enqueued.send(type(self), task_result=result)
         return result
@@ -236,10 +243,13 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
                 # The job has finished between the two statements, or a restore has changed its id.
                 [(present_id,)] = self.rows(_PRESENT_ID, id=str(message_id))
                 continue
-            payload, pushed_at, leased_at, died_at = rows[0]
+            text, headers, pushed_at, leased_at, died_at = rows[0]
             if status.state == "running" and leased_at is None and looks < _LOOKS_FOR_LEASE:
                 continue  # The pop has committed, or the lease has ended, meanwhile.
-            result = self._stored(queue, message_id, json.loads(payload or "null"), status)
+            payload = json.loads(text or "null")
+            if isinstance(payload, dict):
+                _, payload["priority"] = split_priority(json.loads(headers or "null"))
+            result = self._stored(queue, message_id, payload, status)
 
             # Django's cursors give times as the project has them.
             set_field(result, "enqueued_at", result.enqueued_at or pushed_at)
@@ -268,8 +278,8 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
     ) -> TaskResult:
         """Make Django's TaskResult for a job.
 
-        `payload` is the message's payload, or for a finished job its stored outcome, which has the
-        same keys plus return_value and worker.
+        `payload` is the message's payload with its priority, or for a finished job its stored
+        outcome, which has the same keys plus return_value and worker.
         """
         errors = []
         worker = payload.get("worker", "")
@@ -285,9 +295,11 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         if workers:
             workers[-1] = worker
         run_after = as_local(payload.get("run_after"))
+        priority = payload["priority"] if is_priority(payload.get("priority")) else 0
         result = TaskResult(
-            # This back end has no priorities, so every task gets Django's default of 0.
-            task=task.using(backend=self.alias, queue_name=queue, priority=0, run_after=run_after),
+            task=task.using(
+                backend=self.alias, queue_name=queue, priority=priority, run_after=run_after
+            ),
             id=str(message_id),
             status=_STATES.get(status.state, TaskResultStatus.READY),
             backend=self.alias,

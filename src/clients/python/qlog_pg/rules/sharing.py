@@ -14,10 +14,10 @@ _PUSH_OVERHEAD = 1000  # bytes, so that small messages are limited too
 
 # One message or one queue can cause these errors, and they never come after the commit. Severities
 # cannot serve for this, because a pooler has errors of its own.
-_REFUSALS = ("22", "23", "42", "54", "55", "53100", "53200", "53400", "40001", "40P01")
+_REFUSALS = ("0A", "22", "23", "42", "54", "55", "53100", "53200", "53400", "40001", "40P01")
 
 # These come before the commit too, but would meet each push on the connection.
-_REFUSALS_OF_ALL = ("0A", "25", "26", "3F", "57P03", "QL")
+_REFUSALS_OF_ALL = ("25", "26", "3F", "57P03", "QL")
 
 QUEUE, PAYLOAD, _PARTITION, _DEDUP_ID = range(4)  # the first arguments of queue_push
 

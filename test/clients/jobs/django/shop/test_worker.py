@@ -91,6 +91,11 @@ def slowly(text):
     Note.objects.create(text=text)
 
 
+@task(priority=7, takes_context=True)
+def pressing(context):
+    Note.objects.create(text=f"priority {context.task_result.task.priority}")
+
+
 class Settings(WorkerTestCase):
     def test_queues_take_turns_unless_fair_is_off(self):
         for options, order in ({}, "ududu"), ({"fair": False}, "uuudd"):
@@ -119,6 +124,12 @@ class Settings(WorkerTestCase):
             runner()
             self.assertEqual(rows("SELECT options->>'numbered', options->>'lease' FROM qlog.qlog_queues WHERE queue = 'new'"), [("true", "120 s")])
             transaction.set_rollback(True)
+
+    def test_a_periodic_task_has_its_priority(self):
+        with with_options(schedules={"urgent": {"task": "shop.test_worker.pressing", "cron": "* * * * * *"}}):
+            stop = self.start_worker()
+            until(Note.objects.filter(text="priority 7").exists)
+            stop()
 
     def test_periodic_tasks(self):
         periodic = {"task": "shop.tasks.write", "cron": "* * * * * *", "args": ["tick"], "kwargs": {"failures": 0}}

@@ -16,6 +16,7 @@ from qlog_pg import job_status, push
 from qlog_pg.django_tasks import runner
 
 from .models import Note
+from .support import with_options
 from .tasks import return_model, write, write_async
 
 
@@ -78,8 +79,19 @@ class Tasks(TransactionTestCase):
                 self.assertEqual(write.get_result(result.id).task.run_after, later)
                 self.assertGreater(worked_off(result).finished_at, result.enqueued_at)
 
+    def test_priorities(self):
+        priorities = [-100, 0, 100, 5.0]
+        results = [write.using(priority=each).enqueue(f"priority {each:.0f}") for each in priorities]
+        self.assertEqual([each.task.priority for each in results], priorities)
+        self.assertEqual([write.get_result(each.id).task.priority for each in results], priorities)
+        with with_options(concurrency=1):
+            runner().drain("3 min")
+        ran = Note.objects.filter(text__startswith="priority").order_by("id").values_list("text", flat=True)
+        self.assertEqual([text.split()[1] for text in ran], ["100", "5", "0", "-100"])
+        self.assertEqual([write.get_result(each.id).task.priority for each in results], priorities)
+
     def test_refusals(self):
-        self.assertRaises(InvalidTask, write.using, priority=1)
+        self.assertRaises(InvalidTask, write.using, priority=101)
         self.assertRaisesRegex(ValueError, "at most", write.enqueue, "x" * 2 ** 20)
         ids = [push(connection, "default", payload) for payload in ({"task": "shop.tasks.undeclared"}, {"task": "this.s"}, 1)]
         runner().drain("3 min", skip_waits=True)
