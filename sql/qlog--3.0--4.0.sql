@@ -66,6 +66,15 @@ ALTER FOREIGN TABLE qlog_messages ADD COLUMN expired_leases int;
 ALTER FOREIGN TABLE qlog_messages ADD COLUMN priority int;
 
 
+---- A resume of the pushes ends no back-off
+
+COMMENT ON FUNCTION queue_resume(text, text) IS
+'Ends the pause of a queue, a consumer group or a partition, at COMMIT.
+Resuming pops also ends the pause of a consumer group that queue_back_off has begun.
+Errors: 42704, 42501 (neither owner nor privilege manage), 22023 (unknown side), 22004,
+  25006.';
+
+
 ---- An autoscaler can see how many jobs could run now
 
 CREATE FUNCTION qlog_stat_runnable(queue text, consumer_group text) RETURNS bigint

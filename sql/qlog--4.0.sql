@@ -545,7 +545,7 @@ CREATE FUNCTION queue_resume(queue text, side text DEFAULT 'both') RETURNS void
 AS 'MODULE_PATHNAME', 'queue_resume' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_resume(text, text) IS
 'Ends the pause of a queue, a consumer group or a partition, at COMMIT.
-A side also ends the pause of a consumer group that queue_back_off has begun.
+Resuming pops also ends the pause of a consumer group that queue_back_off has begun.
 Errors: 42704, 42501 (neither owner nor privilege manage), 22023 (unknown side), 22004,
   25006.';
 
