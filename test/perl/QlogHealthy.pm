@@ -173,8 +173,15 @@ our @HEALTHY = (
 		stage('{"rate_limit": 1, "rate_period": "1 h"}');
 		push_many(100);
 		$pop->();
-		is(findings(), 'behind', 'the messages are a finding only for their delay');
-		return { arguments => q{idle => '0'}, again => $pop };
+
+		# The consumer goes on asking, although it gets nothing. It does so well after the mark, as in the first case.
+		my $mark = as('app', 'select clock_timestamp()');
+		my $idle = "idle => clock_timestamp() - '$mark'";
+
+		as('app', 'select pg_sleep(1)');
+		$pop->();
+		is(findings("$idle, behind => '0'"), 'behind', 'the messages are a finding only for their delay');
+		return { arguments => $idle, again => $pop };
 	},
 	'an archive that removes messages by age' => sub { archive($_[0], '{"retention": "1 ms"}') },
 	'an archive that removes messages by size' => sub { archive($_[0], '{"retention_bytes": 1}') },

@@ -124,15 +124,15 @@ keys_oldest_age(const Health *health, const Keys *keys)
 static void
 keys_report_paused(Health *health, const Keys *keys)
 {
-	const char *of_keys = "qlog_blocked_partitions lists the keys with the reason pause. A role that may manage the "
+	const char *of_keys = "qlog_blocked_partitions lists the partitions with the reason pause. A role that may manage the "
 		"queue can resume one by passing its name as the argument partition of queue_resume().";
 	const char *of_messages = "qlog_messages lists the messages with the state paused. To resume one, set its visible_at to now().";
-	const char *what = qlog_health_count(keys->paused, "key");
+	const char *what = qlog_health_count(keys->paused, "partition");
 	const char *hint = of_keys;
 
 	if (keys->paused_alone > 0)
 	{
-		const char *alone = psprintf("%s without a key", qlog_health_count(keys->paused_alone, "message"));
+		const char *alone = psprintf("%s without a partition", qlog_health_count(keys->paused_alone, "message"));
 
 		what = keys->paused > 0 ? psprintf("%s and of %s", what, alone) : alone;
 		hint = keys->paused > 0 ? psprintf("%s %s", of_keys, of_messages) : of_messages;
@@ -151,8 +151,8 @@ qlog_health_judge_keys(Health *health, uint64 queue)
 	if (age >= health->behind_us)
 		qlog_health_add(health, SEVERITY_INFO, "refused_keys",
 						psprintf("Another service refuses the jobs of %s. One of them was pushed %s ago.",
-								 qlog_health_count(keys.refused, "key"), qlog_health_duration(age)),
-						"The later jobs of such a key wait, so its backlog may grow. qlog_blocked_partitions lists the keys "
+								 qlog_health_count(keys.refused, "partition"), qlog_health_duration(age)),
+						"The later jobs of such a partition wait, so its backlog may grow. qlog_blocked_partitions lists them "
 						"with the reason back_off, and last_error in qlog_messages says why, to a role that may pop.");
 	if (keys.paused > 0 || keys.paused_alone > 0)
 		keys_report_paused(health, &keys);

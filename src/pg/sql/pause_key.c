@@ -177,7 +177,7 @@ key_refuse_without_message(const Key *key, const QlogName *group)
 			 errmsg("cannot pause partition \"%.*s\", because it has no message that could hold the pause", QLOG_NAME(key->partition)),
 			 names_group ? errdetail("Consumer group \"%.*s\" has no committed message there that is ready, retrying or leased.", QLOG_NAME(*group)) :
 			 errdetail("It has no committed message that is ready, retrying or leased."),
-			 errhint("Let the next job pause its key, with Snooze('infinity') or with queue_release() and the delay 'infinity'.%s",
+			 errhint("Let the next job pause its partition, with Snooze('infinity') or with queue_release() and the delay 'infinity'.%s",
 					 key->ngroups > 1 ? " To pause another group alone, pass consumer_group." : "")));
 }
 
@@ -195,7 +195,7 @@ queue_pause_partition(PG_FUNCTION_ARGS)
 	if (key->partition.len == 0 && !qc_options_ordered(&key->listed.queue.options, false))
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("cannot pause the messages without a partition, because they share no key"),
+				 errmsg("cannot pause the messages without a partition, because they do not wait for each other"),
 				 errhint("Name a partition, or pause the whole queue with the side 'pop'.")));
 	if (key->ngroups == 0)
 		key_refuse_without_message(key, NULL);

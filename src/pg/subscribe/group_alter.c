@@ -107,7 +107,7 @@ alter_pause_group(FunctionCallInfo fcinfo, bool pause)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("a consumer group has only the side \"pop\""),
-				 errhint("For the whole group, pass 'pop'. For one of its keys, pass that by name, as partition => 'key'.")));
+				 errhint("For the whole group, pass 'pop'. For one partition, pass that by name, as partition => 'name'.")));
 	definition = alter_begin(fcinfo, &group);
 	definition->is_paused = pause;
 	alter_stage(&group, definition);

@@ -38,7 +38,7 @@ sub finding
 sub findings { return [ map { finding($_[0], $_) } 0.2, 2, 25 ] }
 
 my $refuse = q{queue_back_off(lease_id, retry_after => '1 s', only_partition => true)};
-my ($any, $key, $flow) = map { "keeps failing$_." } '', ', and later messages of its key wait for it', ', and its flow waits for it';
+my ($any, $key, $flow) = map { "keeps failing$_." } '', ', and later messages of its partition wait for it', ', and its flow waits for it';
 
 $node->sql(q{
 	select queue_create('unlimited', '{"retry_limit": -1}');
