@@ -27,3 +27,9 @@ export function endsOf(past: Past<JobEvent>, groups: InGroup[], outcomes: InGrou
   return (names.length > 0 ? names : [null]).map((group) =>
     (outcomes.some((each) => each.consumer_group === group) ? { consumer_group: group, state: 'done' } : endIn(group, past)));
 }
+
+/** One end for all groups. A job is done only if each has done it, because the ack of one does not make up for a failure in another. */
+export function endOfAll(ends: GroupEnd[]): End {
+  if (ends.every(({ state }) => state === 'done')) return 'done';
+  return ends.find(({ state }) => state !== 'done' && state !== 'finished')?.state ?? 'finished';
+}

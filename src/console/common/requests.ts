@@ -58,8 +58,11 @@ export const OfEnded = v.strictObject({
 export const OfTotals = v.strictObject({ queue, group: v.string(), days: v.picklist(['1', '7', '14']) });
 export const OfGaps = v.strictObject({ queue, since: v.optional(time), all: flag });
 
+/** The dead letters of one error. `text` is a part of the error, as it is stored or as it is shown. */
+const oneError = { error: v.string(), since: v.optional(time), text: v.optional(v.string()), queue: v.optional(queue) };
+
 export const OfFailures = v.strictObject({ since: v.optional(time), text: v.optional(v.string()), all: flag, skip });
-export const OfFailedJobs = v.strictObject({ since: v.optional(time), error: v.string(), queue: v.optional(queue), all: flag, skip });
+export const OfFailedJobs = v.strictObject({ ...oneError, all: flag, skip });
 
 /** The fields `at_` come from the `resume` of the last answer. */
 export const OfKept = v.strictObject({
@@ -117,7 +120,8 @@ const Payload = v.strictObject({ format: v.picklist(['json', 'hex']), text: v.st
 const skip_unaffected = v.optional(v.boolean());
 
 export const Action = v.variant('kind', [
-  v.strictObject({ kind: v.picklist(['redrive', 'reject', 'delete']), target: Target }),
+  v.strictObject({ kind: v.picklist(['redrive', 'delete']), target: Target }),
+  v.strictObject({ kind: v.literal('reject'), target: Target, skip_unaffected }),
   v.strictObject({ kind: v.literal('run'), target: Target, skip_unaffected }),
   v.strictObject({ kind: v.literal('reschedule'), target: Target, at: time, skip_unaffected }),
 
@@ -125,7 +129,7 @@ export const Action = v.variant('kind', [
   v.strictObject({ kind: v.literal('correct'), queue, id, payload: Payload, also: v.array(v.string()) }),
   v.strictObject({ kind: v.literal('restart'), queue, id, group: v.string() }),
   v.strictObject({ kind: v.literal('send'), queue, id, group: v.string(), name: v.string(), payload: v.string() }),
-  v.strictObject({ kind: v.literal('retry-failures'), error: v.string(), since: v.optional(time) }),
+  v.strictObject({ kind: v.literal('retry-failures'), ...oneError }),
   v.strictObject({ kind: v.literal('run-again'), queue, id }),
   v.strictObject({ kind: v.literal('purge'), queue }),
   v.strictObject({ kind: v.literal('end-back-off'), queue }),

@@ -95,7 +95,7 @@ interface Props {
   needsMessages?: boolean;
   /** The user has yet to agree to a warning. */
   withheld?: boolean;
-  onDone?: () => void;
+  onDone?: (job: Job) => void;
   children?: ReactNode;
 }
 
@@ -131,7 +131,7 @@ export function ActionDialog(props: Props): ReactElement {
   const n = preview.data?.count;
   const nothing = needsMessages && n === 0;
   const unaffected = preview.data?.unaffected;
-  const emptiness = unaffected?.waiting ? 'There is nothing to do.' : 'No message matches, so there is nothing to do.';
+  const emptiness = unaffected?.waiting || unaffected?.early ? 'There is nothing to do.' : 'No message matches, so there is nothing to do.';
   const foreseen = preview.data?.warnings ?? [];
   const learnt = attempt?.warnings.filter(({ code }) => !foreseen.some((each) => each.code === code)) ?? [];
   const warnings = over ? job?.warnings ?? [] : [...foreseen, ...learnt];
@@ -147,7 +147,7 @@ export function ActionDialog(props: Props): ReactElement {
   async function run(order: Order): Promise<void> {
     setCancelling(false);
     const ended = await follow(order, (next) => setLast({ job: next, wanted, warnings: [...learnt, ...next.warnings ?? []] }));
-    if (ended.state === 'done') onDone?.();
+    if (ended.state === 'done') onDone?.(ended);
     if (ended.state === 'done' ? isRepeatable(ended) : ended.state !== 'unknown') void preview.refetch();
     void refresh();
   }

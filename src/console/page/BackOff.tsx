@@ -7,7 +7,7 @@ import { useRead } from './api';
 import { EndBackOffDialog } from './dialogs';
 import { isBackOff, useHealth } from './Findings';
 import { local, plural } from './format';
-import { Count, Go, Grid, Loaded, Name, Panel, Time, WhyNot } from './parts';
+import { Count, Go, Grid, InGroup, Loaded, Name, NextTime, Panel, Time, WhyNot } from './parts';
 import { to } from './routes';
 
 /** Only the finding has the end of a group's pause, since a key that is refused shows its own wait. */
@@ -34,18 +34,21 @@ function Details({ queue, found: { pauses, errors }, refused, paused }: {
         {pauses.map(({ consumer_group, keys, messages, keys_until }) => (
           <Text key={consumer_group} size="sm">
             {named && <b><Name name={consumer_group} />: </b>}
-            The back-off holds back {plural(messages, 'message')}{keys > 1 && ` in ${plural(keys, 'key')}`}.
-            {keys_until !== null && <> A refused key has a wait of its own, and the last key goes on <Time at={keys_until} />, at {local(keys_until)}.</>}
+            The back-off holds back {plural(messages, 'message')}{keys > 1 && ` in ${plural(keys, 'partition')}`}.
+            {keys_until !== null && <> A refused partition has a wait of its own, and the last partition goes on <Time at={keys_until} />, at {local(keys_until)}.</>}
           </Text>
         ))}
         {reasons.length > 0 && (
           <Grid rows={reasons} columns={[
             { title: 'Last errors of all retries, refused or not', is: ['filling'], cell: ({ consumer_group, error }) => (
-              <Go href={retriesOf(consumer_group)}><bdi className="prose">{error ?? 'This role may not read errors.'}</bdi></Go>
+              <>
+                <Go href={retriesOf(consumer_group)}><bdi className="prose">{error ?? 'This role may not read errors.'}</bdi></Go>
+                {named && <InGroup name={consumer_group} />}
+              </>
             ) },
-            named && { title: 'Group', cell: (row) => <Name name={row.consumer_group} /> },
+            named && { title: 'Group', is: ['wide'], cell: (row) => <Name name={row.consumer_group} /> },
             { title: 'Jobs', is: ['number'], cell: (row) => <Count n={row.jobs} /> },
-            { title: 'Next attempt', is: ['number'], cell: (row) => <Time at={row.next_at} /> },
+            { title: 'Next attempt', is: ['number'], cell: (row) => <NextTime at={row.next_at} /> },
           ]} />
         )}
         {!queue.may.manage && <WhyNot needs="manage">end it</WhyNot>}

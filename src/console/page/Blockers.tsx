@@ -9,21 +9,21 @@ import { groupIsPaused } from './pauses';
 
 /** The reasons of qlog_blocked_partitions. */
 const REASONS: Record<string, string> = {
-  lease: 'A consumer holds an earlier message of its key.',
-  retry: 'An earlier message of its key waits for its next attempt.',
-  delay: 'An earlier message of its key sleeps, waits for an event or was rescheduled.',
-  pause: 'Pops are paused, for the queue or for its key.',
-  back_off: 'A job has found its service unavailable, so the group or the key backs off.',
-  order: 'An earlier message of its key is being committed, or is becoming a dead letter.',
+  lease: 'A consumer holds an earlier message of its partition.',
+  retry: 'An earlier message of its partition waits for its next attempt.',
+  delay: 'An earlier message of its partition sleeps, waits for an event or was rescheduled.',
+  pause: 'Pops are paused, for the queue or for its partition.',
+  back_off: 'A job has found its service unavailable, so the group or the partition backs off.',
+  order: 'An earlier message of its partition is being committed, or is becoming a dead letter.',
   limit: 'Too many messages are leased.',
   memory: 'The queue has reached its share of the memory.',
 };
 
-const IN_LINE = 'Many jobs have met conflicts. This one, or an earlier one of its key, waits in line for its next try.';
+const IN_LINE = 'Many jobs have met conflicts. This one, or an earlier one of its partition, waits in line for its next try.';
 
 const EXPLANATIONS = {
   statement: { certain: 'The job waits for a lock of this session.', perhaps: 'The job\'s worker waits for a lock of this session, for this job or for other work.' },
-  message: { certain: 'This session has locked the message, or an earlier one of its key.', perhaps: 'This session has locked messages of the queue, perhaps this one.' },
+  message: { certain: 'This session has locked the message, or an earlier one of its partition.', perhaps: 'This session has locked messages of the queue, perhaps this one.' },
 };
 
 /** pg_stat_activity has this text in place of a statement of another role. */
@@ -60,7 +60,7 @@ function Key({ queue, blocked: { consumer_group, reason, blocked_until } }: { qu
   return (
     <Alert color="yellow" title="It is due, but no worker can take it" role="note">
       {queue.groups.length > 1 && <>In the group <b><Name name={consumer_group} /></b>: </>}
-      {limit === undefined ? text ?? `Its key is blocked: ${reason}.` : `It waits because ${limit} is reached.`}
+      {limit === undefined ? text ?? `Its partition is blocked: ${reason}.` : `It waits because ${limit} is reached.`}
       {blocked_until !== null && <> That ends <Time at={blocked_until} /> at the latest.</>}
     </Alert>
   );

@@ -2,7 +2,7 @@
 import { Badge, Group, Text } from '@mantine/core';
 import type { ReactNode } from 'react';
 import type { Queue } from '../common/answers';
-import { endsOf } from '../common/ends';
+import { endOfAll, endsOf } from '../common/ends';
 import { useRead } from './api';
 import { ENDS, Name } from './parts';
 
@@ -13,7 +13,6 @@ function Line({ colour = 'gray', badge, children }: { colour?: string; badge: st
   return <Group gap="xs" mt="xs"><Badge color={colour}>{badge}</Badge><Text size="sm">{children}</Text></Group>;
 }
 
-/** It is green only if each group has done the job. The ack of one does not make up for a failure in another. */
 function KnownEnd({ queue, id, isKnown }: Of): ReactNode {
   const [events, outcomes] = [useRead('events', { queue: queue.queue, id }), useRead('outcomes', { queue: queue.queue, id })];
   if (events.isPending || outcomes.isPending) return null;
@@ -22,7 +21,7 @@ function KnownEnd({ queue, id, isKnown }: Of): ReactNode {
   const done = ends.filter((end) => end.state === 'done');
   if (!isKnown && done.length === 0 && past.rows.length === 0) return <Line badge="gone">The message is finished or deleted, or the queue never had it.</Line>;
 
-  const state = done.length === ends.length ? 'done' : ends.find((end) => end.state !== 'done' && end.state !== 'finished')?.state ?? 'finished';
+  const state = endOfAll(ends);
   return (
     <Line colour={ENDS[state].colour} badge={state}>
       {ENDS[state].meaning}

@@ -16,12 +16,19 @@ const PERIODS = { 'Last hour': 1, 'Last 12 hours': 12, 'Last 24 hours': 24, 'Las
 /** The value of `since` in the address that asks for all dead letters. */
 const EVER = 'ever';
 
+/** The filters of the address. Each link and the retry keep all of them. */
+interface Filters { since: string; text?: string; error: string; queue?: string }
+
 const timeOf = (since: string): string | undefined => (since === EVER ? undefined : since);
 const periodOf = (since: string): string => (since === EVER ? 'of any age' : `since ${local(since)}`);
 const lettersIn = (queues: QueueOfFailure[]): number => queues.reduce((sum, row) => sum + row.letters, 0);
 
 function ErrorText({ error }: { error: string }): ReactElement {
   return error === '' ? <span className="faint">No reason was given</span> : <bdi className="prose">{error}</bdi>;
+}
+
+function Scope({ filters: { since, text } }: { filters: Filters }): ReactElement {
+  return <>{periodOf(since)}{text !== undefined && <>, whose error contains <b><Name name={text} /></b></>}</>;
 }
 
 function Period({ since }: { since?: string }): ReactElement {
@@ -86,14 +93,16 @@ function Retried({ jobs, queues }: { jobs: number; queues: QueueOfFailure[] }): 
   );
 }
 
-function RetryDialog({ since, error }: { since: string; error: string }): ReactElement {
+function RetryDialog({ filters }: { filters: Filters }): ReactElement {
+  const { since, error, queue } = filters;
   return (
-    <ActionDialog title="Retry all" action={{ kind: 'retry-failures', error, since: timeOf(since) }} needsMessages
+    <ActionDialog title="Retry all" action={{ kind: 'retry-failures', ...filters, since: timeOf(since) }} needsMessages
       verb={(n) => `Retry ${plural(n, 'job')}`}
       done={({ touched }) => `${plural(touched, 'job')} ${touched === 1 ? 'was' : 'were'} retried.`}
       unchanged={({ touched }) => touched === 0 && 'these dead letters are gone'}
       effect={(n, { queues = [] }) => <Retried jobs={n} queues={queues} />}>
-      <Text size="sm"><span className="alarming"><ErrorText error={error} /></span>, {periodOf(since)}</Text>
+      <Text size="sm" className="alarming"><ErrorText error={error} /></Text>
+      <Text size="sm">Dead letters {queue !== undefined && <>in <b><Name name={queue} /></b>, </>}<Scope filters={filters} /></Text>
     </ActionDialog>
   );
 }
@@ -136,7 +145,7 @@ function Errors({ since, text }: { since: string; text?: string }): ReactElement
                 <>
                   {row.error === null ? <span className="faint">{unread}</span> : (
                     <Text size="sm" lineClamp={3}>
-                      <Go href={to('failures', { since, error: row.error })}><ErrorText error={row.error} /></Go>
+                      <Go href={to('failures', { since, text, error: row.error })}><ErrorText error={row.error} /></Go>
                     </Text>
                   )}
                   <MostIn group={row} />
@@ -171,27 +180,29 @@ function Newest({ jobs }: { jobs: FailedJob[] }): ReactElement {
   );
 }
 
-function OneError({ since, error, queue }: { since: string; error: string; queue?: string }): ReactElement {
+function OneError({ filters }: { filters: Filters }): ReactElement {
+  const { since, text, error, queue } = filters;
   const open = useDialog();
-  const read = useReadOnRequest('failed-jobs', { since: timeOf(since), error, queue, skip: useSkip('page') });
+  const read = useReadOnRequest('failed-jobs', { ...filters, since: timeOf(since), skip: useSkip('page') });
   return (
     <Loaded read={read} height={300}>{({ queues, newest }) => {
-      const mayRetry = queues.some((row) => row.may_retry);
-      const chosen = lettersIn(queues.filter((row) => queue === undefined || row.queue === queue));
+      const chosenQueues = queues.filter((row) => queue === undefined || row.queue === queue);
+      const mayRetry = chosenQueues.some((row) => row.may_retry);
+      const chosen = lettersIn(chosenQueues);
       return (
         <>
-          <Panel title="One error" note={<Go href={to('failures', { since })}>Back to all errors</Go>}
+          <Panel title="One error" note={<Go href={to('failures', { since, text })}>Back to all errors</Go>}
             tools={mayRetry &&
-              <Button size="xs" onClick={() => open(<RetryDialog since={since} error={error} />)}>Retry all</Button>}>
+              <Button size="xs" onClick={() => open(<RetryDialog filters={filters} />)}>{queue === undefined ? 'Retry all' : 'Retry all in this queue'}</Button>}>
             <Text size="sm" fw={600} className="alarming"><ErrorText error={error} /></Text>
             <Text size="sm" mb="xs">
-              {plural(lettersIn(queues), 'dead letter')} in {plural(queues.length, 'queue')}, {periodOf(since)}
+              {plural(lettersIn(queues), 'dead letter')} in {plural(queues.length, 'queue')}, <Scope filters={filters} />
             </Text>
             {queues.length > 0 && (
               <div className="counted">
                 <Grid rows={queues} marked={(row) => row.queue === queue} columns={[
                   { title: 'Queue', is: ['main'], cell: (row) => (
-                    <Go href={to('failures', { since, error, queue: row.queue === queue ? undefined : row.queue })}>
+                    <Go href={to('failures', { ...filters, queue: row.queue === queue ? undefined : row.queue })}>
                       <Name name={row.queue} />
                     </Go>
                   ) },
@@ -200,7 +211,7 @@ function OneError({ since, error, queue }: { since: string; error: string; queue
                 ]} />
               </div>
             )}
-            {queues.length > 0 && !mayRetry && <WhyNot needs="manage">retry them</WhyNot>}
+            {chosen > 0 && !mayRetry && <WhyNot needs="manage">retry them</WhyNot>}
           </Panel>
           {newest.length === 0 ? <Pages name="page" /> : (
             <Panel title="Newest dead letters"
@@ -227,7 +238,7 @@ export function Failures(): ReactElement {
       </Panel>
       {since !== undefined && (error === undefined
         ? <Errors since={since} text={text} />
-        : <OneError since={since} error={error} queue={queue} />)}
+        : <OneError filters={{ since, text, error, queue }} />)}
     </Stack>
   );
 }

@@ -72,7 +72,7 @@ function Ended({ queue }: { queue: Queue }): ReactElement {
                 { title: 'Job', is: ['filling'], cell: (row) => (
                   <><Excerpt queue={row.queue} id={row.message_id} text={null} /><div className="excerpt"><Detail event={row} layout="clipped" /></div></>
                 ) },
-                page.some((row) => row.partition) && { title: 'Key', is: ['wide'], cell: (row) => <Name name={row.partition} empty="no key" /> },
+                page.some((row) => row.partition) && { title: 'Partition', is: ['wide'], cell: (row) => <Name name={row.partition} empty="no partition" /> },
                 queue.groups.length > 1 && { title: 'Group', is: ['wide'], cell: (row) => <Name name={row.consumer_group} /> },
                 { title: 'Worker', is: ['wide'], cell: (row) => <Name name={row.worker} empty="no name" /> },
                 { title: 'Attempt', is: ['number', 'wide'], cell: (row) => count(row.attempt) },

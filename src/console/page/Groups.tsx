@@ -5,11 +5,13 @@ import type { ReactElement } from 'react';
 import type { Group, Queue } from '../common/answers';
 import { GROUP_OPTIONS } from '../common/options';
 import { ActionDialog, useDialog } from './ActionDialog';
-import { count, duration, plural } from './format';
-import { Field, readable } from './Options';
+import { count, duration, plural, readable } from './format';
+import { Field } from './Options';
 import { Count, Empty, Go, Grid, Name, Panel, Time } from './parts';
 import { popsArePaused } from './pauses';
 import { to } from './routes';
+import { changesOf } from './unsaved';
+import type { Edits } from './unsaved';
 
 /** The default of retry_limit in a numbered queue. */
 const NUMBERED_RETRY_LIMIT = 3;
@@ -19,7 +21,7 @@ interface OfGroup { queue: Queue; group: Group }
 /** The value of one of a group's options, whether it is the group's own, the queue's or the default. */
 function valueIn(options: Queue['options'], name: string): string {
   if (name === 'retry_limit' && options.numbered === true) return String(options.retry_limit ?? NUMBERED_RETRY_LIMIT);
-  return readable(String(options[name] ?? GROUP_OPTIONS.find((option) => option.name === name)?.standard));
+  return readable(name, options[name] ?? GROUP_OPTIONS.find((option) => option.name === name)?.standard);
 }
 
 /** The limits that hold for a group. The lack of a limit is listed only where the group differs from its queue in that. */
@@ -47,7 +49,7 @@ function GroupPauseDialog({ queue, group }: OfGroup): ReactElement {
   return group.paused ? (
     <ActionDialog title="Resume the group" action={action} verb={() => 'Resume the group'} done={() => `The group was resumed.${stillPaused}`}
       unchanged={({ answer }) => answer === 'unchanged' && 'the group was not paused'}
-      effect={() => <>{name} will no longer be paused. Its paused keys and the other groups stay as they are.{stillPaused}</>} />
+      effect={() => <>{name} will no longer be paused. Its paused partitions and the other groups stay as they are.{stillPaused}</>} />
   ) : (
     <ActionDialog title="Pause the group" action={action} verb={() => 'Pause the group'} done={() => 'The group was paused.'}
       unchanged={({ answer }) => answer === 'unchanged' && 'the group was paused already'}
@@ -61,9 +63,8 @@ function GroupPauseDialog({ queue, group }: OfGroup): ReactElement {
 }
 
 function LimitsDialog({ queue, group: { consumer_group: group, own_options } }: OfGroup): ReactElement {
-  const [edits, setEdits] = useState<Record<string, string>>({});
-  const stored = (name: string): string => readable(String(own_options[name] ?? ''));
-  const changes = Object.entries(edits).filter(([name, value]) => value.trim() !== stored(name)).map(([name, value]) => ({ name, value: value.trim() || null }));
+  const [edits, setEdits] = useState<Edits>({});
+  const changes = changesOf(edits, own_options);
   const described = (own: Queue['options'], name: string): string => (name in own ? valueIn(own, name) : `${valueIn(queue.options, name)}, as the queue`);
 
   return (
@@ -82,7 +83,8 @@ function LimitsDialog({ queue, group: { consumer_group: group, own_options } }: 
       </Text>
       <div>
         {GROUP_OPTIONS.map((option) => (
-          <Field key={option.name} option={{ ...option, standard: valueIn(queue.options, option.name) }} value={edits[option.name] ?? stored(option.name)}
+          <Field key={option.name} option={{ ...option, standard: valueIn(queue.options, option.name) }}
+            value={edits[option.name] ?? readable(option.name, own_options[option.name])}
             onChange={(value) => setEdits({ ...edits, [option.name]: value })} />
         ))}
       </div>

@@ -1,5 +1,5 @@
 // The keys of a queue that are paused or refused, each with its reason and its end.
-import { Badge, Flex, VisuallyHidden } from '@mantine/core';
+import { Badge, Flex, Text, VisuallyHidden } from '@mantine/core';
 import type { ReactElement } from 'react';
 import { SHORT_PAGE_ROWS } from '../common/answers';
 import type { HeldKey, Queue } from '../common/answers';
@@ -7,7 +7,7 @@ import { useRead } from './api';
 import { KeyButton } from './dialogs';
 import { partOf } from './format';
 import { Pages, useSkip } from './Pages';
-import { Count, Go, Grid, Loaded, Name, Panel, Time, WhyNot } from './parts';
+import { Count, Go, Grid, InGroup, Loaded, Name, Panel, Time, WhyNot } from './parts';
 import { to } from './routes';
 
 interface Of { queue: Queue; held: HeldKey }
@@ -17,6 +17,26 @@ function Reason({ queue: { queue, may }, held: { cause, message_id: id, error } 
   const text = cause === 'paused' ? `An operator or a job has paused it.${error === null ? '' : ` Last error: ${error}`}` : error ?? unsaid;
   const words = <bdi className="prose">{text}</bdi>;
   return id === null ? words : <Go href={to('message', { queue, id })}>{words}</Go>;
+}
+
+function Ends({ held: { cause, ends_at } }: Of): ReactElement {
+  return <Time at={ends_at} none={cause === 'paused' ? 'when resumed' : '–'} />;
+}
+
+/** On a phone, this cell also has what the other columns would say. */
+function Partition({ queue, held }: Of): ReactElement {
+  const { cause, partition: key, consumer_group } = held;
+  const group = queue.groups.length > 1 ? consumer_group : undefined;
+  return (
+    <>
+      <div className="titled">
+        <Badge color={cause === 'paused' ? 'yellow' : 'orange'}>{cause}</Badge>
+        <Go href={to('messages', { queue: queue.queue, key, group })}><Name name={key} empty="no partition" /></Go>
+      </div>
+      {group !== undefined && <InGroup name={group} />}
+      <Text size="xs" className="narrow"><Reason queue={queue} held={held} /><br />Ends <Ends queue={queue} held={held} /></Text>
+    </>
+  );
 }
 
 function Actions({ queue, held: { cause, partition, consumer_group: group } }: Of): ReactElement {
@@ -33,18 +53,13 @@ export function HeldKeys({ queue }: { queue: Queue }): ReactElement {
   const read = useRead('held-keys', { queue: queue.queue, skip: useSkip('held', SHORT_PAGE_ROWS) });
   return (
     <Loaded read={read} height={0}>{(keys) => (!keys[0] ? <Pages name="held" /> : (
-      <Panel title="Refused and paused keys" note={`${partOf(keys.length, keys[0].total, 'key')}, whose later jobs wait`}>
+      <Panel title="Refused and paused partitions" note={`${partOf(keys.length, keys[0].total, 'partition')}, whose later jobs wait`}>
         <Grid rows={keys} keyOf={(row) => JSON.stringify([row.partition, row.consumer_group])} columns={[
-          { title: 'Key', is: ['main'], cell: ({ cause, partition: key }) => (
-            <div className="titled">
-              <Badge color={cause === 'paused' ? 'yellow' : 'orange'}>{cause}</Badge>
-              <Go href={to('messages', { queue: queue.queue, key })}><Name name={key} empty="no key" /></Go>
-            </div>
-          ) },
-          queue.groups.length > 1 && { title: 'Group', cell: (row) => <Name name={row.consumer_group} /> },
-          { title: 'Reason', is: ['main'], cell: (row) => <Reason queue={queue} held={row} /> },
+          { title: 'Partition', is: ['main'], cell: (row) => <Partition queue={queue} held={row} /> },
+          queue.groups.length > 1 && { title: 'Group', is: ['wide'], cell: (row) => <Name name={row.consumer_group} /> },
+          { title: 'Reason', is: ['main', 'wide'], cell: (row) => <Reason queue={queue} held={row} /> },
           { title: 'Waiting', is: ['number', 'wide'], cell: (row) => <Count n={row.messages} /> },
-          { title: 'Ends', is: ['number'], cell: (row) => <Time at={row.ends_at} none={row.cause === 'paused' ? 'when resumed' : '–'} /> },
+          { title: 'Ends', is: ['number', 'wide'], cell: (row) => <Ends queue={queue} held={row} /> },
           queue.may.manage && { title: 'Actions', head: <VisuallyHidden>Actions</VisuallyHidden>, is: ['number'], cell: (row) => <Actions queue={queue} held={row} /> },
         ]} />
         <Pages name="held" total={keys[0].total} rows={SHORT_PAGE_ROWS} />

@@ -9,14 +9,15 @@ import { download, useIsStandby, useRead } from './api';
 import type { Failure } from './api';
 import { AttemptsOf } from './Attempts';
 import { BlockersOf } from './Blockers';
-import { ChangeButtons, CorrectDialog, mayChange, RunAgainDialog, whyNoLetters } from './dialogs';
+import { ChangeButtons, CorrectDialog, isEarly, mayChange, RunAgainDialog, whyNoLetters } from './dialogs';
 import type { Change } from './dialogs';
 import { End } from './End';
 import { FlowOf } from './Flows';
 import { bytes, hexDump, indented, local, plural } from './format';
 import { HolderOf } from './Holders';
 import { OutcomeOf } from './Outcomes';
-import { DiedAt, Empty, Go, Listing, Loaded, Name, Panel, ProblemNote, StateBadge, Time, WhyNot } from './parts';
+import { once } from './paging';
+import { DiedAt, Empty, Go, Listing, Loaded, Name, NextTime, Panel, ProblemNote, StateBadge, Time, WhyNot } from './parts';
 import { QueueFrame } from './QueueFrame';
 import { to, useParams } from './routes';
 import { keepsJobs } from './Search';
@@ -27,7 +28,7 @@ interface Of { queue: Queue; id: string }
 /** The long job, if it sleeps or waits for an event in all groups that the line of this copy stands for. Between the tries of a step it can be run. */
 function sleeperOf(copy: Copy, copies: Copy[], jobs: Steps[]): Steps | undefined {
   if (copy.state !== 'delayed' && copy.state !== 'retrying') return undefined;
-  const sleepers = (copy.state === 'delayed' ? copies.filter((each) => each.state === 'delayed') : [copy])
+  const sleepers = (copy.shared === undefined ? [copy] : copies.filter((each) => each.shared === copy.shared))
     .map((each) => jobs.find((job) => job.consumer_group === each.consumer_group && job.wait_kind !== null && job.wait_kind !== 'retry'));
   return sleepers.includes(undefined) ? undefined : sleepers[0];
 }
@@ -38,21 +39,18 @@ function whyNotRun(sleeper: Steps | undefined): string | undefined {
     : 'It cannot be run now, because it sleeps, and a sleep cannot be cut short.';
 }
 
-function CopyLine({ queue, id, copy, message: { copies, payload, position } }: Of & { copy: Copy; message: Found }): ReactElement {
+function CopyLine({ queue, id, copy, message: { copies, payload } }: Of & { copy: Copy; message: Found }): ReactElement {
   const open = useDialog();
   const steps = useRead('timelines', { queue: queue.queue, id });
   const sleeper = sleeperOf(copy, copies, steps.data ?? []);
   const { state, consumer_group: group, attempt, visible_at, last_error, died_at } = copy;
   const due = { leased: 'the lease ends', retrying: 'next attempt', delayed: 'due', ready: undefined, paused: undefined, dead: undefined }[state];
   const corrects = (state === 'dead' || state === 'retrying') && mayChange(queue, state) && queue.may.push && payload !== null;
-
-  // A delayed push gets its position when it falls due.
-  const isEarly = state === 'delayed' && position === null;
-  const without: Change[] = [...sleeper || steps.isLoading ? ['run' as const] : [], ...isEarly ? ['reject' as const] : []];
+  const without: Change[] = [...sleeper || steps.isLoading ? ['run' as const] : [], ...isEarly(copy) ? ['reject' as const] : []];
   const reasons = [
     whyNotRun(sleeper),
     corrects && payload.cut && 'It cannot be corrected here, because its payload is too large.',
-    whyNoLetters(queue, state) || (isEarly && 'It cannot become a dead letter before it is due.'),
+    whyNoLetters(queue, state) || (isEarly(copy) && 'It cannot become a dead letter before it is due.'),
   ].filter(Boolean).join(' ');
   return (
     <Stack gap="xs" className="copy">
@@ -60,9 +58,9 @@ function CopyLine({ queue, id, copy, message: { copies, payload, position } }: O
         <Group gap="xs">
           <StateBadge state={state} />
           <Text size="sm">
-            {queue.groups.length > 1 && state !== 'delayed' && <>in the group <b><Name name={group} /></b> · </>}
+            {queue.groups.length > 1 && <>{copy.shared === undefined ? <>in the group <b><Name name={group} /></b></> : 'in all groups'} · </>}
             {plural(attempt ?? 0, 'attempt')}
-            {due && visible_at && !sleeper && <> · {due} <Time at={visible_at} /></>}
+            {due && visible_at && !sleeper && <> · {due} {state === 'retrying' ? <NextTime at={visible_at} /> : <Time at={visible_at} />}</>}
             {state === 'dead' && died_at !== null && <> · died <DiedAt at={died_at} />{died_at && <span className="faint">, at {local(died_at)}</span>}</>}
           </Text>
         </Group>
@@ -107,7 +105,7 @@ function Facts({ queue, message }: { queue: Queue; message: Found }): ReactEleme
   const { partition, position, pushed_at, expires_at, dedup_id } = message;
   const moment = (at: string): ReactElement => <>{local(at)} <span className="faint">(<Time at={at} />)</span></>;
   const facts: Record<string, ReactNode> = {
-    'Key': <Go href={to('messages', { queue: queue.queue, key: partition })}><Name name={partition} empty="no key" /></Go>,
+    'Partition': <Go href={to('messages', { queue: queue.queue, key: partition })}><Name name={partition} empty="no partition" /></Go>,
     'Position': position,
     'Pushed': pushed_at && moment(pushed_at),
     'Expires': expires_at && moment(expires_at),
@@ -159,7 +157,7 @@ function RunAgain({ queue, id }: Of): ReactElement {
 
 function Body({ queue, id }: Of): ReactElement {
   // The link of a schedule's last tick names the schedule. So the queue has had this message, even if it has kept nothing of it.
-  const [{ schedule, deaths }] = useParams();
+  const [{ schedule, deaths, corrected }] = useParams();
   return (
     <Loaded read={useRead('message', { queue: queue.queue, id, all: deaths && '1' })} height={300}>{(message) => (
       <>
@@ -168,8 +166,8 @@ function Body({ queue, id }: Of): ReactElement {
           {schedule !== undefined && (
             <Text size="xs" c="dimmed">A tick of the schedule <Go href={to('handlers', { search: `${queue.queue} ${schedule}` })}><Name name={schedule} /></Go></Text>
           )}
-          {message?.copies.filter((copy, i) => copy.state !== 'delayed' || copy.state !== message.copies[i - 1]?.state)
-            .map((copy, i) => <CopyLine key={i} queue={queue} id={id} copy={copy} message={message} />)}
+          {corrected !== undefined && <Text size="sm">You have replaced this job by <Go href={to('message', { queue: queue.queue, id: corrected })}>a corrected one</Go>.</Text>}
+          {message && once(message.copies).map((copy, i) => <CopyLine key={i} queue={queue} id={id} copy={copy} message={message} />)}
           {!message?.copies.length && <End queue={queue} id={id} isKnown={message !== null || schedule !== undefined} />}
           {message?.copies.length === 0 && <RunAgain queue={queue} id={id} />}
           {message === null && queue.may.read && !keepsJobs(queue) && (

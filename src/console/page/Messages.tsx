@@ -5,14 +5,14 @@ import type { ReactElement } from 'react';
 import { Link } from 'wouter';
 import { SUMMARY_ROWS, UUID } from '../common/answers';
 import type { MessageRow, Queue } from '../common/answers';
-import type { Filter, Picked, State } from '../common/requests';
+import type { Filter, State } from '../common/requests';
 import { useRead, useRefresh } from './api';
-import { ChangeButtons, isNarrowed, KeyButton, mayChange, whyNoLetters } from './dialogs';
+import { ChangeButtons, isEarly, isNarrowed, KeyButton, mayChange, TOO_EARLY, whyNoLetters } from './dialogs';
 import { count, plural, short } from './format';
 import { Pages, useSkip } from './Pages';
 import { usePage } from './paging';
 import type { Page } from './paging';
-import { DiedAt, Empty, Go, Grid, Loaded, Name, Panel, STATES, Time, WhyNot } from './parts';
+import { DiedAt, Empty, Go, Grid, GroupOf, Loaded, Name, NextTime, Panel, STATES, Time, WhyNot } from './parts';
 import { QueueFrame } from './QueueFrame';
 import { to, useParams } from './routes';
 import type { Params } from './routes';
@@ -88,8 +88,8 @@ function Filters({ queue, filter }: { queue: Queue; filter: Filter }): ReactElem
     <TextInput type="search" size="xs" label={label} value={draft.typed[name]} {...more}
       onChange={(event) => setDraft({ given, typed: { ...draft.typed, [name]: event.target.value } })} />
   );
-  const pill = (label: string, name: string): ReactElement => (
-    <Pill withRemoveButton maw="100%" removeButtonProps={{ 'aria-label': `Remove the filter on the ${name}`, 'aria-hidden': false, 'tabIndex': 0 }}
+  const pill = (label: string, name: string, noun = name): ReactElement => (
+    <Pill withRemoveButton maw="100%" removeButtonProps={{ 'aria-label': `Remove the filter on the ${noun}`, 'aria-hidden': false, 'tabIndex': 0 }}
       onRemove={() => change({ [name]: undefined, ...FIRST_PAGE })}>{label}</Pill>
   );
 
@@ -100,7 +100,7 @@ function Filters({ queue, filter }: { queue: Queue; filter: Filter }): ReactElem
       if (!badId) change({ key: key === given.key ? filter.key : key || undefined, id: id.trim() || undefined, text: text || undefined, ...FIRST_PAGE });
     }}>
       {queue.may.read && field('text', 'Payload contains', { 'data-search': true, 'className': 'longer' })}
-      {field('key', 'Key')}
+      {field('key', 'Partition')}
       {field('id', badId ? 'Id, which is a UUID' : 'Id', { error: badId })}
       {(queue.groups.length > 1 || filter.group !== undefined) && (
         <NativeSelect size="xs" label="Group" value={filter.group === undefined ? 'all' : `=${filter.group}`}
@@ -110,7 +110,7 @@ function Filters({ queue, filter }: { queue: Queue; filter: Filter }): ReactElem
       <Button type="submit" variant="default" size="xs">Filter</Button>
       {filter.key && <PauseOrResume queue={queue} filter={filter} partition={filter.key} />}
       {(filter.key === '' || filter.reason !== undefined) && (
-        <Group gap="xs" w="100%">{filter.key === '' && pill('Without a key', 'key')}{filter.reason !== undefined && pill(`Reason: ${filter.reason}`, 'reason')}</Group>
+        <Group gap="xs" w="100%">{filter.key === '' && pill('Without a partition', 'key', 'partition')}{filter.reason !== undefined && pill(`Reason: ${filter.reason}`, 'reason')}</Group>
       )}
     </form>
   );
@@ -142,21 +142,27 @@ function DeadOrder({ byGroup }: { byGroup?: boolean }): ReactElement {
   );
 }
 
-const keyOf = (row: MessageRow): string => `${row.message_id} ${row.consumer_group}`;
+const keyOf = (row: MessageRow): string => row.shared ?? `${row.message_id} ${row.consumer_group}`;
 
 /** The selection lasts over refreshes and pages, and ends with the filter. */
 function List({ queue, filter }: { queue: Queue; filter: Filter }): ReactElement {
   const [{ after, before, deaths, order }] = useParams();
   const { read, search, stop } = usePage(filter, after, before, deaths && '1', order && '1');
-  const [picked, setPicked] = useState(new Map<string, Picked>());
+  const [picked, setPicked] = useState(new Map<string, MessageRow>());
   const { state, id } = filter;
   const changes = mayChange(queue, state);
   const filtered = isNarrowed(filter);
+  const target = { filter, picked: picked.size > 0 ? [...picked.values()].flatMap((row) => (row.message_id ? { id: row.message_id, group: row.consumer_group } : [])) : undefined };
+
+  // Without a selection, the page knows all messages of an action only if it shows the whole list.
+  const isWhole = read.data !== undefined && (read.data.before ?? read.data.after) === undefined;
+  const known = picked.size > 0 ? [...picked.values()] : isWhole ? read.data.rows : [];
+  const areEarly = known.length > 0 && known.every(isEarly);
 
   function pick(rows: MessageRow[], on: boolean): void {
     const next = new Map(picked);
     for (const row of rows) {
-      if (on && row.message_id !== null) next.set(keyOf(row), { id: row.message_id, group: row.consumer_group });
+      if (on && row.message_id !== null) next.set(keyOf(row), row);
       else next.delete(keyOf(row));
     }
     setPicked(next);
@@ -187,11 +193,11 @@ function List({ queue, filter }: { queue: Queue; filter: Filter }): ReactElement
             </div>
           ),
         },
-        rows.some((row) => row.partition) && { title: 'Key', is: ['wide'], cell: (row) => <span className="brief"><Name name={row.partition} empty="–" /></span> },
-        queue.groups.length > 1 && state !== 'delayed' && { title: 'Group', cell: (row) => <span className="brief"><Name name={row.consumer_group} /></span> },
+        rows.some((row) => row.partition) && { title: 'Partition', is: ['wide'], cell: (row) => <span className="brief"><Name name={row.partition} empty="–" /></span> },
+        queue.groups.length > 1 && { title: 'Group', cell: (row) => <span className="brief"><GroupOf copy={row} /></span> },
         { title: 'Attempts', is: ['number', 'wide'], cell: (row) => <span className={row.attempt ? undefined : 'faint'}>{count(row.attempt)}</span> },
         { title: 'Pushed', is: DUE[state] || state === 'dead' ? ['number', 'wide'] : ['number'], cell: (row) => <Time at={row.pushed_at} /> },
-        DUE[state] !== undefined && { title: DUE[state], is: ['number'], cell: (row) => <Time at={row.visible_at} /> },
+        DUE[state] !== undefined && { title: DUE[state], is: ['number'], cell: (row) => (state === 'retrying' ? <NextTime at={row.visible_at} /> : <Time at={row.visible_at} />) },
         state === 'dead' && { title: 'Died', is: ['number'], cell: (row) => <DiedAt at={row.died_at} /> },
       ]} />
     );
@@ -204,14 +210,14 @@ function List({ queue, filter }: { queue: Queue; filter: Filter }): ReactElement
           {STATES[state].meaning}{state === 'dead' && read.data && <DeadOrder byGroup={read.data.byGroup} />}
           {!queue.may.read && ' This role may not read payloads and errors.'}
           {state === 'delayed' && queue.may.read && <> So are <Go href={to('long-jobs', { queue: queue.queue })}>long jobs</Go> that wait.</>}
-          {changes && <> {whyNoLetters(queue, state)}</>}
+          {changes && <> {whyNoLetters(queue, state) || (areEarly && TOO_EARLY)}</>}
         </Text>
         {!changes && <WhyNot needs={state === 'dead' ? 'manage' : 'pop or manage'}>change them</WhyNot>}
         {changes && (
           <Group gap="xs" role="group" aria-label="Actions">
             {picked.size > 0 && <Button variant="subtle" size="compact-xs" onClick={() => setPicked(new Map())}>Clear</Button>}
             <Text size="xs" fw={600}>{picked.size > 0 ? `${count(picked.size)} selected` : filtered ? 'All that match' : `All ${state} messages`}</Text>
-            <ChangeButtons queue={queue} target={{ filter, picked: picked.size > 0 ? [...picked.values()] : undefined }}
+            <ChangeButtons queue={queue} target={target} without={areEarly ? ['reject'] : []}
               disabled={picked.size === 0 && !read.data?.rows.length && !search?.rows.length} onDone={() => setPicked(new Map())} />
           </Group>
         )}

@@ -1,21 +1,14 @@
 // The options of a queue. Several changes are saved in one transaction.
 import { Alert, Button, Group, NativeSelect, SimpleGrid, Text, TextInput } from '@mantine/core';
-import { useState } from 'react';
 import type { ReactElement, ReactNode } from 'react';
 import type { Queue } from '../common/answers';
 import { OPTIONS, removesMessages } from '../common/options';
 import type { Option } from '../common/options';
 import { ActionDialog, useDialog } from './ActionDialog';
-import { plural } from './format';
+import { plural, readable } from './format';
 import { Grid, Name, Panel } from './parts';
 import { QueueFrame } from './QueueFrame';
-
-/** qlog prints every duration in seconds. */
-export function readable(value: string): string {
-  const seconds = Number(value.match(/^(\d+) s$/)?.[1]);
-  const [unit, size] = Object.entries({ d: 86400, h: 3600, min: 60 }).find(([, each]) => seconds > 0 && seconds % each === 0) ?? [];
-  return size ? `${seconds / size} ${unit}` : value;
-}
+import { useUnsaved } from './unsaved';
 
 export function Field({ option, value, onChange }: { option: Option; value: string; onChange?: (value: string) => void }): ReactElement {
   const { name, meaning, standard, choices } = option;
@@ -32,7 +25,7 @@ export function Field({ option, value, onChange }: { option: Option; value: stri
 
 /** The values as the server has understood them, which need not be as they were typed. */
 function Understood({ names, before, after }: { names: string[]; before: Queue['options']; after: Queue['options'] }): ReactElement {
-  const valueIn = (options: Queue['options'], name: string): string => readable(String(options[name] ?? 'the default'));
+  const valueIn = (options: Queue['options'], name: string): string => readable(name, options[name] ?? 'the default');
   return (
     <Grid rows={names} columns={[
       { title: 'Option', is: ['main'], cell: (name) => <span className="mono">{name}</span> },
@@ -46,16 +39,14 @@ function Understood({ names, before, after }: { names: string[]; before: Queue['
 function Overrides({ queue: { groups }, names }: { queue: Queue; names: string[] }): ReactNode {
   return groups.flatMap(({ consumer_group, own_options }) => names.filter((name) => name in own_options).map((name) => (
     <Text key={JSON.stringify([consumer_group, name])} size="xs" mt={4} role="note">
-      The group <b><Name name={consumer_group} /></b> keeps its own <span className="mono">{name}</span> of {readable(String(own_options[name]))}.
+      The group <b><Name name={consumer_group} /></b> keeps its own <span className="mono">{name}</span> of {readable(name, own_options[name])}.
     </Text>
   )));
 }
 
 function Form({ queue }: { queue: Queue }): ReactElement {
   const open = useDialog();
-  const [edits, setEdits] = useState<Record<string, string>>({});
-  const stored = (name: string): string => readable(String(queue.options[name] ?? ''));
-  const changes = Object.entries(edits).filter(([name, value]) => value.trim() !== stored(name)).map(([name, value]) => ({ name, value: value.trim() || null }));
+  const { edits, setEdits, changes } = useUnsaved(queue);
   const removes = changes.some(removesMessages);
 
   const save = (): void => open(
@@ -79,7 +70,7 @@ function Form({ queue }: { queue: Queue }): ReactElement {
         {Object.entries(OPTIONS).map(([title, options]) => (
           <Panel key={title} title={title}>
             {options.filter(({ name }) => name !== 'history' || queue.has_history).map((option) => (
-              <Field key={option.name} option={option} value={edits[option.name] ?? stored(option.name)}
+              <Field key={option.name} option={option} value={edits[option.name] ?? readable(option.name, queue.options[option.name])}
                 onChange={queue.may.manage && !option.fixed ? (value) => setEdits({ ...edits, [option.name]: value }) : undefined} />
             ))}
             <Overrides queue={queue} names={options.map(({ name }) => name)} />

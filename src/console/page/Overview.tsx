@@ -14,7 +14,7 @@ import { HeldKeys } from './HeldKeys';
 import { Holder } from './Holders';
 import { limitBehind } from './limits';
 import { Pages, useSkip } from './Pages';
-import { Count, Empty, Figures, Go, Grid, Loaded, Name, Panel, Time } from './parts';
+import { Count, Empty, Figures, Go, Grid, InGroup, Loaded, Name, Panel, Time } from './parts';
 import { groupIsPaused, popsArePaused } from './pauses';
 import { Plot } from './Plot';
 import type { Chart } from './Plot';
@@ -75,18 +75,20 @@ function Keys({ queue: details }: { queue: Queue }): ReactElement {
   const { queue, groups } = details;
   const stateBehind = (reason: string, group: string): string | undefined =>
     ({ lease: 'leased', retry: 'retrying', delay: 'delayed', pause: popsArePaused(details) || groupIsPaused(details, group) ? undefined : 'paused' })[reason];
-  const link = (key: string, state?: string): ReactElement => <Go href={to('messages', { queue, state, key })}><Name name={key} empty="no key" /></Go>;
+  const link = (key: string, state?: string, group?: string): ReactElement =>
+    <Go href={to('messages', { queue, state, key, group: groups.length > 1 ? group : undefined })}><Name name={key} empty="no partition" /></Go>;
+  const summed = groups.length > 1 ? '. A message counts once for each group that waits for it' : '';
   const read = useRead('keys', { queue, skip_busiest: useSkip('busiest', SHORT_PAGE_ROWS), skip_blocked: useSkip('blocked', SHORT_PAGE_ROWS) });
-  const noneBlocked = useIsStandby() ? 'No key is known to be blocked. A standby does not see those that wait for a rate limit.' : 'No key is blocked.';
+  const noneBlocked = useIsStandby() ? 'No partition is known to be blocked. A standby does not see those that wait for a rate limit.' : 'No partition is blocked.';
   return (
     <Loaded read={read}>{({ busiest, blocked }) => (
       <SimpleGrid cols={{ base: 1, md: 2 }}>
-        <Panel title="Busiest keys" note={`${partOf(busiest.length, busiest[0]?.total ?? 0, 'key')}. Each is a partition, and is delivered in order`}>
-          {busiest.length === 0 ? <Empty>No key has had a message.</Empty> : (
+        <Panel title="Busiest partitions" note={`${partOf(busiest.length, busiest[0]?.total ?? 0, 'partition')}${summed}`}>
+          {busiest.length === 0 ? <Empty>No partition has had a message.</Empty> : (
             <Grid rows={busiest} columns={[
-              { title: 'Key', is: ['main'], cell: (row) => link(row.partition) },
+              { title: 'Partition', is: ['main'], cell: (row) => link(row.partition) },
               { title: 'Waiting', is: ['number'], cell: (row) => <Count n={row.waiting} /> },
-              { title: 'Last push', is: ['number'], cell: (row) => <Time at={row.last_push} /> },
+              { title: 'Last push', is: details.may.manage ? ['number', 'wide'] : ['number'], cell: (row) => <Time at={row.last_push} /> },
               details.may.manage && {
                 title: 'Action', head: <VisuallyHidden>Action</VisuallyHidden>, is: ['number'],
                 cell: (row) => row.partition && row.waiting > 0 && <KeyButton kind={row.is_paused ? 'resume' : 'pause'} queue={details} partition={row.partition} />,
@@ -95,12 +97,14 @@ function Keys({ queue: details }: { queue: Queue }): ReactElement {
           )}
           <Pages name="busiest" total={busiest[0]?.total} rows={SHORT_PAGE_ROWS} />
         </Panel>
-        <Panel title="Blocked keys" note={`${partOf(blocked.length, blocked[0]?.total ?? 0, 'key')} whose messages wait, although a pop finds none`}>
+        <Panel title="Blocked partitions" note={`${partOf(blocked.length, blocked[0]?.total ?? 0, 'partition')} whose messages wait, although a pop finds none`}>
           {blocked.length === 0 ? <Empty>{noneBlocked}</Empty> : (
             <Grid rows={blocked} columns={[
-              { title: 'Key', cell: (row) => link(row.partition, stateBehind(row.reason, row.consumer_group)) },
-              groups.length > 1 && { title: 'Group', cell: (row) => <Name name={row.consumer_group} /> },
-              { title: 'Because', is: ['filling'], cell: (row) => because(row.reason, details, row.consumer_group) },
+              { title: 'Partition', cell: (row) => link(row.partition, stateBehind(row.reason, row.consumer_group), row.consumer_group) },
+              groups.length > 1 && { title: 'Group', is: ['wide'], cell: (row) => <Name name={row.consumer_group} /> },
+              { title: 'Because', is: ['filling'], cell: ({ reason, consumer_group: group }) => (
+                <>{because(reason, details, group)}{groups.length > 1 && <InGroup name={group} />}</>
+              ) },
               { title: 'Waiting', is: ['number'], cell: (row) => <Count n={row.messages} /> },
               { title: 'Ends', is: ['number', 'wide'], cell: (row) => <Time at={row.blocked_until} /> },
             ]} />
@@ -122,7 +126,7 @@ function Leases({ queue: { queue, groups, may } }: { queue: Queue }): ReactEleme
         <Grid rows={oldest} keyOf={(row) => row.lease_id ?? row.leased_at} columns={[
           { title: 'Holder', is: ['main'], cell: (row) => <Holder lease={row} /> },
           groups.length > 1 && { title: 'Group', is: ['wide'], cell: (row) => <Name name={row.consumer_group} /> },
-          { title: 'Key', is: ['wide'], cell: (row) => <Name name={row.partition} empty="no key" /> },
+          { title: 'Partition', is: ['wide'], cell: (row) => <Name name={row.partition} empty="no partition" /> },
           { title: 'Messages', is: ['number'], cell: ({ consumer_group: group, partition: key, messages }) => (
             <Go href={to('messages', { queue, state: 'leased', group, key: key ?? undefined })}>{count(messages)}</Go>
           ) },

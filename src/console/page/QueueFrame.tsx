@@ -1,5 +1,5 @@
 // The heading and the tabs that all views of one queue have.
-import { Button, Group, Stack, Text, Title } from '@mantine/core';
+import { Alert, Button, Group, Stack, Text, Title } from '@mantine/core';
 import type { ReactElement, ReactNode } from 'react';
 import { Link } from 'wouter';
 import type { Queue } from '../common/answers';
@@ -7,11 +7,21 @@ import { useDialog } from './ActionDialog';
 import { useRead } from './api';
 import { PauseDialog, PurgeDialog, PushDialog } from './dialogs';
 import { bytes, count, plural } from './format';
-import { Loaded, Name } from './parts';
+import { Go, Loaded, Name } from './parts';
 import { PausedBadges } from './Queues';
 import { to, useParams, useTitle } from './routes';
+import { useUnsaved } from './unsaved';
 
 type Tab = 'Overview' | 'Messages' | 'Dead letters' | 'Finished' | 'Options';
+
+function Unsaved({ queue }: { queue: Queue }): ReactNode {
+  const { changes } = useUnsaved(queue);
+  return changes.length > 0 && queue.may.manage && (
+    <Alert color="yellow" role="note" p="sm">
+      You have changed {plural(changes.length, 'option')} without saving. <Go href={to('options', { queue: queue.queue })}>Save or discard your changes</Go>
+    </Alert>
+  );
+}
 
 export function QueueFrame({ tab, children }: { tab?: Tab; children: (queue: Queue) => ReactNode }): ReactElement {
   const [{ queue: name = '' }] = useParams();
@@ -48,6 +58,7 @@ export function QueueFrame({ tab, children }: { tab?: Tab; children: (queue: Que
             </Link>
           ))}
         </nav>
+        {tab !== 'Options' && <Unsaved queue={queue} />}
         {children(queue)}
       </Stack>
     )}</Loaded>

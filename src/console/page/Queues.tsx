@@ -97,7 +97,7 @@ function List({ rows }: { rows: Row[] }): ReactElement {
           <div className="titled">
             <Go href={to('queue', { queue: row.queue })}><Name name={row.queue} /></Go>
             <PausedBadges queue={row} />
-            {worst && worst.finding !== 'paused' && <Badge color={SEVERITY_COLOURS[worst.severity]} className="wide">{worst.finding.replaceAll('_', ' ')}</Badge>}
+            {worst && worst.finding !== 'paused' && <Badge color={SEVERITY_COLOURS[worst.severity]} className="wide">{worst.finding.replaceAll('_', ' ').replace(/ keys$/, ' partitions')}</Badge>}
           </div>
         )),
         { title: 'Trend', is: ['wide'], cell: ({ depths }) => <div className="trend">{depths && <SmallPlot values={depths} />}</div> },

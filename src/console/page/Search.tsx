@@ -74,7 +74,7 @@ function Hits({ hits, named }: { hits: KeptHit[]; named: boolean }): ReactElemen
         cell: (row) => <Excerpt queue={row.queue} id={row.message_id} text={row.excerpt} /> },
       named && { title: 'Queue', is: ['wide'], cell: (row) => <Name name={row.queue} /> },
       jobs.some((row) => row.partition) &&
-        { title: 'Key', is: ['wide'], cell: (row) => <Name name={row.partition} empty="–" /> },
+        { title: 'Partition', is: ['wide'], cell: (row) => <Name name={row.partition} empty="–" /> },
       { title: 'Pushed', is: ['number'], cell: (row) => <Time at={row.pushed_at} /> },
     ]} />
   );
@@ -169,7 +169,7 @@ function Form({ given, hasQueue, onSearch }: {
       {field('text', 'Payload contains',
         { 'className': 'longer', 'data-search': true, 'required': true, 'withAsterisk': false })}
       {!hasQueue && field('queue', 'Only in the queue')}
-      {field('key', 'Only with the key')}
+      {field('key', 'Only with the partition')}
       <Button type="submit">Search</Button>
     </form>
   );
@@ -193,7 +193,7 @@ export function PayloadSearch({ within }: { within?: Queue }): ReactElement {
   if (within && !keepsJobs(within)) return <Panel title={title}><HowToKeep queue={queue} /></Panel>;
   return (
     <Panel title={title}
-      note="Reads the jobs that queues keep with consumed_retention, the newest of each key first, and then all unfinished ones. Spaces and case do not count.">
+      note="Reads the jobs that queues keep with consumed_retention, the newest of each partition first, and then all unfinished ones. Spaces and case do not count.">
       <Form key={JSON.stringify(given)} given={given} hasQueue={within !== undefined} onSearch={search} />
       {text && <Results key={JSON.stringify([given, round])} wanted={given} />}
     </Panel>

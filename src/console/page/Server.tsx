@@ -58,13 +58,18 @@ function Limits({ limits }: Pick<Resources, 'limits'>): ReactElement {
   );
 }
 
+function lagOf({ lag, lag_bytes }: NonNullable<Resources['follower']>): string {
+  if (lag_bytes === null) return 'It is not known how far its queues are behind';
+  return lag_bytes === 0 ? 'Its queues have caught up with' : `Its queues are ${bytes(lag_bytes)}${lag ? ` and ${duration(lag)}` : ''} behind`;
+}
+
 function Replication({ standbys, follower, behind }: Pick<Resources, 'standbys' | 'follower'> & Pick<Status, 'behind'>): ReactElement {
   return (
     <Panel title="Replication">
       {follower && (
         <Text size="sm" className="prose">
           This standby is <b>{behind && follower.state === 'following' ? behind.cause : follower.state}</b>.
-          Its queues are {bytes(follower.lag_bytes ?? 0)} and {duration(follower.lag ?? 0)} behind the WAL that it has replayed.
+          {' '}{lagOf(follower)} the WAL that it has replayed.
           {behind && ' It cannot tell how far the primary is ahead.'}
           {' '}<span className="alarming">{follower.error}</span>
         </Text>
@@ -88,7 +93,7 @@ function Workers({ workers }: Pick<Duties, 'workers'>): ReactElement {
   return (
     <Panel title="Workers">
       <Grid rows={workers} columns={[
-        { title: 'Duty', cell: (row) => <span className="brief">{row.role}</span> },
+        { title: 'Background task', cell: (row) => <span className="brief">{row.role}</span> },
         { title: 'State', is: ['main'], cell: (row) => <>{row.state}{row.last_error && <div className="alarming prose">{row.last_error}</div>}</> },
         { title: 'Process', is: ['number', 'wide'], cell: (row) => row.pid ?? '–' },
         { title: 'Restarts', is: ['number', 'wide'], cell: (row) => <Count n={row.restarts} alarming /> },

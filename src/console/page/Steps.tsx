@@ -9,7 +9,7 @@ import { ActionDialog, useDialog } from './ActionDialog';
 import { useRead } from './api';
 import { faultOf, PayloadField } from './dialogs';
 import { count, duration, local, plural } from './format';
-import { Loaded, Moment, Name, Panel, Time, WhyNot } from './parts';
+import { Loaded, Moment, Name, NextTime, Panel, Time, WhyNot } from './parts';
 import { pauseNote } from './pauses';
 import { useParams } from './routes';
 
@@ -83,7 +83,7 @@ function Course({ record }: { record: TimelineRecord }): ReactElement {
     tries !== null && (tries > 1 || state !== 'done') && `${count(tries)} ${tries === 1 ? 'try' : 'tries'}`,
     winner !== null && <><Name name={winner} /> came first</>,
     seconds >= 0.01 && `ended after ${duration(seconds)}`,
-    state === 'retrying' && <>next try <Time at={deadline} /></>,
+    state === 'retrying' && <>next try <NextTime at={deadline} /></>,
     state === 'waiting' && deadline !== null && <>{record.kind === 'sleep' ? 'ends' : 'times out'} <Time at={deadline} /></>,
     state === 'failed' && 'it is not tried again',
     state === 'dead' && 'a redrive gives it new tries',

@@ -68,17 +68,17 @@ function TickSummary({ of, owner, what, named }: { of: Checked<Tick>; owner: str
   return <Summary of={{ queue: of.queue, owner }} badge={<Badge color={colour}>{verdict}</Badge>} named={named} name={of.name} what={what} why={why?.(of)} />;
 }
 
-function HandlerBadge({ of: { state, held, is_failing, done } }: { of: JudgedHandler }): ReactElement {
+function HandlerBadge({ of: { state, held, is_failing, has_finished } }: { of: JudgedHandler }): ReactElement {
   if (held === 'this server is a standby') return <Badge color="gray">{state}</Badge>;
   if (held === 'its queue is paused' || held === 'its consumer group is paused') return <Badge color="yellow">{state}</Badge>;
-  if (is_failing && held === null) return <Badge color={done === 0 ? 'red' : 'orange'}>failing</Badge>;
+  if (is_failing && held === null) return <Badge color={has_finished ? 'orange' : 'red'}>failing</Badge>;
   return <Badge color={HANDLER_COLOURS[state] ?? 'gray'}>{state}</Badge>;
 }
 
-function troubleOf({ held, is_failing, done, failures, last_error }: JudgedHandler): string {
+function troubleOf({ held, is_failing, has_finished, failures, last_error }: JudgedHandler): string {
   if (held !== null) return `Held: ${held}`;
-  const streak = failures === 1 ? 'Its last attempt has failed.' : `Its last ${count(failures)} attempts have failed.`;
-  return [is_failing && (done === 0 ? 'It has finished no job.' : streak), last_error && `Last error: ${last_error}`].filter(Boolean).join(' ');
+  const streak = failures <= 1 ? 'Its last attempt has failed.' : `Its last ${count(failures)} attempts have failed.`;
+  return [is_failing && (has_finished ? streak : 'It has finished no job.'), last_error && `Last error: ${last_error}`].filter(Boolean).join(' ');
 }
 
 function Handlers({ rows, named }: { rows: JudgedHandler[]; named: boolean }): ReactElement {

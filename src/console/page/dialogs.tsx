@@ -9,7 +9,7 @@ import { useRead } from './api';
 import { count, indented, local, plural } from './format';
 import { Go, Name } from './parts';
 import { pauseNote } from './pauses';
-import { to } from './routes';
+import { to, useParams } from './routes';
 
 export type Change = 'run' | 'redrive' | 'reschedule' | 'reject' | 'delete';
 
@@ -35,15 +35,24 @@ const messages = (n: number): string => plural(n, 'message');
 export const mayChange = ({ may }: Queue, state: State): boolean => may.manage || (may.pop && state !== 'dead');
 
 /** The reason for which a queue's messages lack the button "Make a dead letter", if they do. */
-export const whyNoLetters = ({ options }: Queue, state: State): string | false =>
-  options.dead_letters === false && state !== 'dead' && 'No message can become a dead letter, because the queue keeps none.';
+export function whyNoLetters({ options, groups }: Queue, state: State): string | false {
+  if (state === 'dead') return false;
+  if (groups.length === 0) return 'No message can become a dead letter, because the queue has no consumer group.';
+  return options.dead_letters === false && 'No message can become a dead letter, because the queue keeps none.';
+}
+
+/** A delayed push, and a dead letter that was rescheduled, get their position when they fall due. */
+export const isEarly = ({ state, position }: Copy): boolean => state === 'delayed' && position === null;
+
+export const TOO_EARLY = 'A message that has not entered its partition cannot become a dead letter before it is due.';
 
 export const isNarrowed = ({ group, key, id, text, reason }: Filter): boolean => [group, key, id, text, reason].some((each) => each !== undefined);
 
 /** Whoever has changed a handler may want to wake its jobs, so that they run the new code. */
-function Exceptions({ kind, unaffected: { waiting, due }, onWake }: { kind: Change; unaffected: Unaffected; onWake: () => void }): ReactNode {
-  return (waiting !== 0 || due > 0) && (
+function Exceptions({ kind, unaffected: { waiting, due, early = 0 }, onWake }: { kind: Change; unaffected: Unaffected; onWake: () => void }): ReactNode {
+  return (waiting !== 0 || due + early > 0) && (
     <Alert color="yellow" role="note" p="sm">
+      {early > 0 && <Text size="sm"><b>{messages(early)}</b> {early === 1 ? 'is' : 'are'} left out. {TOO_EARLY}</Text>}
       {due > 0 && <Text size="sm"><b>{messages(due)}</b> {due === 1 ? 'is' : 'are'} due already, and will not run any sooner.</Text>}
       {waiting === null && <Text size="sm">If long jobs that sleep or wait for an event are among them, those will wake and go back to their wait.</Text>}
       {waiting !== null && waiting > 0 && (
@@ -59,17 +68,15 @@ function Exceptions({ kind, unaffected: { waiting, due }, onWake }: { kind: Chan
   );
 }
 
-/** The groups whose messages an action changes, unless it may be all. A delayed message is changed for each group. */
+/** The groups whose messages an action changes, unless it may be all. All groups may share a delayed message. */
 function groupsOf({ filter: { state, group }, picked }: Target): (string | null)[] | undefined {
   if (state === 'delayed') return undefined;
   return picked?.map((row) => row.group) ?? (group === undefined ? undefined : [group]);
 }
 
-function amongGroups({ state, group }: Filter): string {
-  if (state !== 'delayed') return ' A message counts once for each group, and the groups in which it does not match keep it as it is.';
-  return group === undefined
-    ? ' This holds for each group in which the message is delayed. If only some groups have postponed it, the others keep it as it is.'
-    : ' A job that was postponed changes only in the chosen group. A message that was pushed with a delay changes for all groups.';
+function amongGroups(kind: Change, { state }: Filter): string {
+  const shared = state === 'delayed' && kind !== 'reject' ? ' But one that is delayed for all groups together counts once, and changes for them all.' : '';
+  return ` A message counts once for each group, and the groups in which it does not match keep it as it is.${shared}`;
 }
 
 function ChangeDialog({ kind, queue, target, onDone }: { kind: Change; queue: Queue; target: Target; onDone?: () => void }): ReactElement {
@@ -80,7 +87,7 @@ function ChangeDialog({ kind, queue, target, onDone }: { kind: Change; queue: Qu
   const at = new Date(time);
   const [wakes, setWakes] = useState(false);
   const timing = { target, skip_unaffected: !wakes };
-  const action = kind === 'run' ? { kind, ...timing } : kind !== 'reschedule' ? { kind, target }
+  const action = kind === 'run' ? { kind, ...timing } : kind === 'reject' ? { kind, target, skip_unaffected: true } : kind !== 'reschedule' ? { kind, target }
     : Number.isNaN(at.getTime()) ? null : { kind, ...timing, at: at.toISOString() };
   const woken = wakes ? ' A long job runs its handler from the top, and waits again unless the handler has changed.' : '';
   const paused = kind === 'run' || kind === 'redrive' ? pauseNote(queue, groupsOf(target)) : '';
@@ -95,9 +102,8 @@ function ChangeDialog({ kind, queue, target, onDone }: { kind: Change; queue: Qu
           <b>{plural(n, `${state} message`)}</b> of <Name name={queue.queue} />{' '}
           {kind === 'reschedule' && at.getTime() < Date.now() ? 'will be due at once, because that time has passed.' : will}{woken}{paused}
           {state === 'leased' && ' A consumer may still be working on a leased message.'}
-          {queue.groups.length > 1 && amongGroups(target.filter)}
-          {kind === 'reject' && state === 'delayed' && ' The action is refused if a message was pushed with a delay, and is not due yet.'}
-          {state === 'paused' && ' That ends the pause of the key, whose later messages then run.'}
+          {queue.groups.length > 1 && amongGroups(kind, target.filter)}
+          {state === 'paused' && ' That ends the pause of the partition, whose later messages then run.'}
           {!target.picked && (
             <Text size="sm" mt={4}>Nothing is selected, so this applies to <b>{isNarrowed(target.filter) ? 'all that match the filter' : `all ${state} messages of the queue`}</b>.</Text>
           )}
@@ -167,16 +173,18 @@ export function CorrectDialog({ queue: { queue, groups }, id, state, copies, con
   const lifetime = failed.some((copy) => copy.state === 'dead') ? 'It has no time to live in any group, because the job has died.'
     : 'It also keeps the end of its time to live, unless the job has died by then.';
   const [agreed, setAgreed] = useState(also.length === 0);
+  const [, change] = useParams();
   const hasSteps = useRead('timelines', { queue, id }).data?.some((job) => job.steps > 0);
   return (
     <ActionDialog title="Correct and run" action={faultOf(payload) ? null : { kind: 'correct', queue, id, payload, also }} needsMessages withheld={!agreed}
+      onDone={({ pushed }) => pushed && change({ corrected: pushed }, true)}
       verb={() => 'Run the corrected message'} done={(job) => <Pushed queue={queue} job={job}>The corrected message was pushed.</Pushed>}
       unchanged={({ pushed }) => !pushed && 'the job is running, or has left its queue. If it fails again, count again and confirm'}
       effect={(n) => (
         <>
           <b>{plural(n, 'failed message')}</b> will be replaced by this one, which gets a new id and goes behind the messages that wait.
           {groups.length > 1 && <> The job is {states}.</>}
-          {' '}The new message keeps the key, the headers and the dedup id. {lifetime}
+          {' '}The new message keeps the partition, the headers and the dedup id. {lifetime}
         </>
       )}>
       {error !== null && <Text size="sm" lineClamp={4} className="alarming mono prose">{error}</Text>}
@@ -200,7 +208,7 @@ export function RunAgainDialog({ queue, id }: { queue: Queue; id: string }): Rea
     <ActionDialog title="Run again" action={{ kind: 'run-again', queue: name, id }} verb={() => 'Push it again'} unchanged={nothingPushed}
       done={(job) => <Pushed queue={name} job={job}>{`The job was pushed again.${pauseNote(queue)}`}</Pushed>}>
       <Text size="sm">
-        This pushes a new message to <Name name={name} />, with the same payload, key and headers.
+        This pushes a new message to <Name name={name} />, with the same payload, partition and headers.
         It has a new id, no dedup id and no time to live, and is no member of a flow. A long job begins at its first step.{pauseNote(queue)}
       </Text>
       <Alert color="yellow" title="Every group gets the job" role="note">
@@ -216,7 +224,7 @@ export function PurgeDialog({ queue: { queue, groups } }: { queue: Queue }): Rea
       done={({ touched }) => `${messages(touched)} ${touched === 1 ? 'was' : 'were'} deleted.`} unchanged={({ touched }) => touched === 0 && 'the messages are gone already'}
       effect={(n) => (
         <>
-          <b>{messages(n)}</b> of <Name name={queue} /> will be deleted for good, <b>also running jobs, delayed messages and dead letters</b>. That ends the pauses of keys. Later pushes stay.
+          <b>{messages(n)}</b> of <Name name={queue} /> will be deleted for good, <b>also running jobs, delayed messages and dead letters</b>. That ends the pauses of partitions. Later pushes stay.
           {groups.length > 1 && ' A message counts once for each group.'}
         </>
       )} />
@@ -239,7 +247,7 @@ export function PushDialog({ queue }: { queue: string }): ReactElement {
         onChange={(format) => setPayload(format === 'hex' ? { format, text: '' } : { format: 'json', text: '{}' })} />
       <PayloadField payload={payload} onChange={setPayload} />
       <SimpleGrid cols={2}>
-        <TextInput label="Key" description="Optional" value={key} onChange={(event) => setKey(event.target.value)} />
+        <TextInput label="Partition" description="Optional" value={key} onChange={(event) => setKey(event.target.value)} />
         <TextInput label="Delay" description="Optional, such as 5 min" value={delay} onChange={(event) => setDelay(event.target.value)} />
       </SimpleGrid>
       <TextInput label="Headers" description="Optional JSON" classNames={{ input: 'mono' }} value={headers} error={headersFault}
@@ -254,7 +262,7 @@ const SIDES = {
 };
 
 export function PauseDialog({ queue: { queue, paused, groups }, kind }: { queue: Queue; kind: 'pause' | 'resume' }): ReactElement {
-  const [side, setSide] = useState<'pop' | 'push' | 'both'>(kind === 'resume' ? 'both' : paused === 'pop' ? 'push' : 'pop');
+  const [side, setSide] = useState<'pop' | 'push' | 'both'>(kind === 'resume' ? (paused === 'push' ? 'push' : 'both') : paused === 'pop' ? 'push' : 'pop');
   const isSoAlready = (each: string): boolean => each !== 'both' && (paused === each || paused === 'both') === (kind === 'pause');
   const already = kind === 'pause' ? 'paused already' : 'not paused';
   const title = kind === 'pause' ? 'Pause' : 'Resume';
@@ -280,7 +288,7 @@ export function EndBackOffDialog({ queue }: { queue: Queue }): ReactElement {
       done={({ touched }) => `The back-off was ended, and ${plural(touched, 'job')} made due.${pauseNote(queue)}`}
       effect={(n) => (
         <>
-          This ends the back-offs of all groups and keys of <Name name={queue.queue} />. The jobs that a service has refused, now <b>{count(n)}</b>, will
+          This ends the back-offs of all groups and partitions of <Name name={queue.queue} />. The jobs that a service has refused, now <b>{count(n)}</b>, will
           be due at once. If the service still refuses, they begin another back-off. Other retries keep their waits, and a pause that someone has set stays.
         </>
       )} />
@@ -291,17 +299,17 @@ interface OfKey { queue: Queue; partition: string; group?: string }
 
 function KeyDialog({ queue, partition, group, kind }: OfKey & { kind: 'pause' | 'resume' }): ReactElement {
   const groups = queue.groups.length > 1 && (group === undefined ? ' in all groups' : <> in the group <b><Name name={group} /></b></>);
-  const key = <>the key <b><Name name={partition} empty="of the messages without one" /></b>{groups}</>;
+  const key = <>the partition <b><Name name={partition} empty="of the messages without one" /></b>{groups}</>;
   const action = { kind: `${kind}-key`, queue: queue.queue, key: partition, group } as const;
   const paused = pauseNote(queue, group === undefined ? undefined : [group]);
   return kind === 'pause' ? (
-    <ActionDialog title="Pause the key" action={action} verb={() => 'Pause the key'} done={() => 'The key was paused.'}
-      unchanged={({ touched }) => touched === 0 && 'the key was paused already'}
+    <ActionDialog title="Pause the partition" action={action} verb={() => 'Pause the partition'} done={() => 'The partition was paused.'}
+      unchanged={({ touched }) => touched === 0 && 'the partition was paused already'}
       effect={(n) => <>No job of {key} will start until you resume it. This holds back <b>{messages(n)}</b>, and those that are pushed later.</>} />
   ) : (
-    <ActionDialog title="Resume the key" action={action} needsMessages verb={() => 'Resume the key'}
-      done={({ touched }) => `The key was resumed, and ${messages(touched)} made due.${paused}`}
-      unchanged={({ touched }) => touched === 0 && 'no job of the key is paused or waits for a retry any more'}
+    <ActionDialog title="Resume the partition" action={action} needsMessages verb={() => 'Resume the partition'}
+      done={({ touched }) => `The partition was resumed, and ${messages(touched)} made due.${paused}`}
+      unchanged={({ touched }) => touched === 0 && 'no job of the partition is paused or waits for a retry any more'}
       effect={(n) => (
         <><b>{messages(n)}</b> of {key} will be due at once: the paused job, and each that waits for a retry, whatever its error.{paused}</>
       )} />
@@ -311,8 +319,10 @@ function KeyDialog({ queue, partition, group, kind }: OfKey & { kind: 'pause' | 
 /** Pauses a key, or resumes one that is paused, refused or waits for a retry. Without a group, that holds for all. It needs the privilege manage. */
 export function KeyButton({ kind, ...key }: OfKey & { kind: 'pause' | 'resume' }): ReactNode {
   const open = useDialog();
-  return key.queue.may.manage && (
-    <Button size="compact-xs" variant="default" onClick={() => open(<KeyDialog kind={kind} {...key} />)}>{kind === 'pause' ? 'Pause key' : 'Resume key'}</Button>
+
+  // No message of a numbered queue can hold a pause.
+  return key.queue.may.manage && (kind === 'resume' || key.queue.options.numbered !== true) && (
+    <Button size="compact-xs" variant="default" onClick={() => open(<KeyDialog kind={kind} {...key} />)}>{kind === 'pause' ? 'Pause partition' : 'Resume partition'}</Button>
   );
 }
 

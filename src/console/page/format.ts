@@ -22,6 +22,16 @@ function scaled(n: Figure, units: [string, number][]): string {
 export const bytes = (n: Figure): string => scaled(n, ['B', 'kB', 'MB', 'GB', 'TB'].map((unit, i) => [unit, 1024 ** i]));
 export const duration = (seconds: Figure): string => scaled(seconds, [['ms', 0.001], ['s', 1], ['min', 60], ['h', 3600], ['d', 86400]]);
 
+/** The value of an option in the largest unit that fits, or nothing. qlog prints every duration in seconds, and every size in bytes. */
+export function readable(name: string, stored: string | number | boolean | null | undefined): string {
+  const value = String(stored ?? '');
+  const [digits, units] = name.endsWith('_bytes')
+    ? [value, { TB: 1024 ** 4, GB: 1024 ** 3, MB: 1024 ** 2, kB: 1024 }] : [value.match(/^(\d+) s$/)?.[1], { d: 86400, h: 3600, min: 60 }];
+  const n = Number(digits);
+  const [unit, size] = Object.entries(units).find(([, each]) => n > 0 && n % each === 0) ?? [];
+  return size ? `${n / size} ${unit}` : value;
+}
+
 export function relative(time: string, now: number): string {
   const seconds = Math.round((Date.parse(time) - now) / 1000);
   return Math.abs(seconds) <= 1 ? 'now' : seconds < 0 ? `${duration(-seconds)} ago` : `in ${duration(seconds)}`;

@@ -1,7 +1,7 @@
 // Gathers one page of messages. A search may need many requests for it, and can be stopped between them.
 import { useRef, useState } from 'react';
 import { PAGE_ROWS } from '../common/answers';
-import type { MessageRow } from '../common/answers';
+import type { Copy, MessageRow } from '../common/answers';
 import type { Filter } from '../common/requests';
 import { useRepeated } from './api';
 import type { Read } from './api';
@@ -11,9 +11,9 @@ export interface Page { rows: MessageRow[]; before?: string; after?: string; sto
 
 interface Search { rows: MessageRow[]; searched: number }
 
-/** A delayed message has a row for each group, but is one message to its actions. */
-const once = (rows: MessageRow[]): MessageRow[] =>
-  rows.filter((row, i) => row.state !== 'delayed' || row.message_id === null || rows.findIndex((other) => other.message_id === row.message_id) === i);
+/** A delayed message that the groups share has a row for each, but is one message to its actions. */
+export const once = <Row extends Copy>(rows: Row[]): Row[] =>
+  rows.filter((row, i) => row.shared === undefined || rows.findIndex((other) => other.shared === row.shared) === i);
 
 /** The page follows the place `after`, or precedes the place `before`, which may be "end". */
 export function usePage(

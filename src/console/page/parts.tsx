@@ -3,19 +3,19 @@ import { Alert, Badge, Button, Group, Paper, Skeleton, Stack, Text, Title } from
 import { createContext, use, useId, useRef } from 'react';
 import type { ReactElement, ReactNode } from 'react';
 import { Link } from 'wouter';
-import type { End, HitState, Problem } from '../common/answers';
+import type { Copy, End, HitState, Problem } from '../common/answers';
 import type { State } from '../common/requests';
 import { useRead } from './api';
 import type { Failure, Read } from './api';
-import { count, local, relative } from './format';
+import { count, duration, local, relative } from './format';
 import { to, useParams } from './routes';
 
 export const STATES: Record<State, { title: string; colour: string; meaning: string }> = {
-  ready: { title: 'Ready', colour: 'blue', meaning: 'These wait for a consumer, key by key and oldest first.' },
+  ready: { title: 'Ready', colour: 'blue', meaning: 'These wait for a consumer. They are listed partition by partition, the oldest first.' },
   leased: { title: 'Leased', colour: 'violet', meaning: 'Consumers hold these now.' },
   retrying: { title: 'Retrying', colour: 'orange', meaning: 'These have failed, and wait for their next attempt.' },
   delayed: { title: 'Delayed', colour: 'cyan', meaning: 'These were pushed or rescheduled for later.' },
-  paused: { title: 'Paused', colour: 'yellow', meaning: 'Each of these holds the pause of its key. To resume the key, run it now.' },
+  paused: { title: 'Paused', colour: 'yellow', meaning: 'Each of these holds the pause of its partition. To resume the partition, run it now.' },
   dead: { title: 'Dead', colour: 'red', meaning: 'These have failed for good, and stay until you act.' },
 };
 
@@ -110,6 +110,15 @@ export function Name({ name, empty = 'default' }: { name: string | null; empty?:
   return name ? <bdi className="name">{name}</bdi> : <span className="faint">{name === null ? '–' : empty}</span>;
 }
 
+export function GroupOf({ copy: { consumer_group, shared } }: { copy: Copy }): ReactElement {
+  return shared === undefined ? <Name name={consumer_group} /> : <span className="faint">all groups</span>;
+}
+
+/** Stands in for the column "Group", for which a phone has no room. */
+export function InGroup({ name }: { name: string }): ReactElement {
+  return <Text size="xs" c="dimmed" className="narrow">in the group <Name name={name} /></Text>;
+}
+
 export function Count({ n, alarming }: { n: number | null; alarming?: boolean }): ReactElement {
   return <span className={!n ? 'faint' : alarming ? 'alarming' : undefined}>{count(n)}</span>;
 }
@@ -120,6 +129,13 @@ export const Tick = createContext(0);
 export function Time({ at, none = '–' }: { at: string | null; none?: string }): ReactElement {
   use(Tick);
   return at === null ? <span className="faint">{none}</span> : <time dateTime={at} title={local(at)}>{relative(at, Date.now())}</time>;
+}
+
+/** The time of something that is yet to happen. Once it has passed, this says for how long it has been due. */
+export function NextTime({ at }: { at: string | null }): ReactElement {
+  use(Tick);
+  const overdue = at === null ? 0 : Math.round((Date.now() - Date.parse(at)) / 1000);
+  return at !== null && overdue > 1 ? <time dateTime={at} title={local(at)}>due for {duration(overdue)}</time> : <Time at={at} />;
 }
 
 /** An entry of a list with the class `timeline`. It shows its day if the entry before it, at the time `after`, has another. */

@@ -64,7 +64,7 @@ export async function refuseHarmfulCorrection(tx: Transaction, action: Correctio
   const { isOrdered } = await rulesOf(tx, action.queue);
   if (await countLater(tx, action.queue, sql`${copies} AND state = 'retrying' AND ${isOrdered}`, sql`state <> 'dead'`) > 0) {
     throw new Trouble({
-      kind: 'failed', title: 'A correction would change the order of the key', detail: 'Later messages wait behind this one, and the corrected message would come after them.',
+      kind: 'failed', title: 'A correction would change the order of the partition', detail: 'Later messages wait behind this one, and the corrected message would come after them.',
       hint: 'If they may go first, make this message a dead letter, and correct that.',
     });
   }

@@ -4,6 +4,7 @@ import type { Transaction } from './database';
 import { matching } from './messages';
 import type { Selection } from './messages';
 import { Trouble } from './problem';
+import { eachMessage } from './shared';
 import { Sql, sql } from './sql';
 
 export const KEPT_MS = 3_600_000;
@@ -43,10 +44,10 @@ const byPreview = new Map<string, Counted>();
 
 /** With `once`, a job that is dead twice in a group counts once. */
 export async function countAll(tx: Transaction, preview: string, target: Selection, time: string, once: boolean): Promise<number> {
-  const count = once ? sql`count(DISTINCT ${ROW_HASH})` : sql`count(${target.filter.state === 'delayed' ? sql`DISTINCT` : sql``} message_id)`;
+  const count = once ? sql`count(DISTINCT ${ROW_HASH})` : sql`count(${eachMessage(target.filter.state)})`;
   const counted = await tx.row<Counted>(sql`
     SELECT ${count}, max(encode(place, 'hex') COLLATE "C") AS last, ${digestOf(once)} AS digest
-    FROM ${tx.qlog}.qlog_messages WHERE ${matching(target)}${pushedBy(time)}`);
+    FROM ${tx.qlog}.qlog_messages WHERE ${matching(tx, target)}${pushedBy(time)}`);
   remember(byPreview, preview, counted);
   return counted.count;
 }

@@ -6,7 +6,7 @@ import { sql } from './sql';
 /** That view cannot look up an id, and reads every payload. It may take more letters or time only if the user asks. */
 const UNASKED = { letters: 50_000, ms: 500 };
 
-export interface Letter extends Copy { message_id: string | null; position: number | null; place: string }
+export interface Letter extends Copy { message_id: string | null; place: string }
 
 type Death = Pick<Letter, 'message_id' | 'position' | 'consumer_group' | 'died_at'>;
 

@@ -1,4 +1,5 @@
 // The dead letters of all queues, grouped by their error, and the retry of all that have one error.
+import { isDeepStrictEqual } from 'node:util';
 import { PAGE_ROWS } from '../common/answers';
 import type { FailedJob, FailedJobs, FailureGroup, Failures, Job, Preview, QueueOfFailure } from '../common/answers';
 import type { Action, OfFailedJobs, Order } from '../common/requests';
@@ -9,6 +10,7 @@ import { joined, paged, Sql, sql } from './sql';
 import { countJobs, deleteOlderLetters } from './twins';
 
 type Retry = Extract<Action, { kind: 'retry-failures' }>;
+type OneError = Omit<Retry, 'kind'>;
 
 const ERROR_CHARACTERS = 300;
 const NAMED_QUEUES = 3;
@@ -32,15 +34,22 @@ function hasError(reason: Sql, error: string): Sql {
   return sql`starts_with(${unindented(reason)}, ${error.replace(/#.*/s, '')})\n  AND ${errorOf(reason)} = ${error}`;
 }
 
-function lettersSince({ qlog }: Transaction, since: string | undefined): Sql {
-  return sql`${qlog}.qlog_dead_letters WHERE ${since === undefined ? sql`true` : sql`died_at >= ${since}`}`;
-}
-
 /** The condition that the error may have the text, as it is stored or as it is shown. One that the role may not read is not ruled out. */
 function mayContain(text: string): Sql {
   const within = (error: Sql): Sql => sql`strpos(lower(${error}), lower(${text})) > 0`;
   const asShown = text.includes('#') ? sql` OR ${within(errorOf(sql`reason`))}` : sql``;
   return sql`(reason IS NULL OR ${within(firstLine(sql`reason`))}${asShown})`;
+}
+
+/** The list of errors, the page of one error and its retry share these conditions, so a retry takes what its page shows. */
+function lettersWith({ qlog }: Transaction, { since, text, error, queue }: Partial<OneError>): Sql {
+  const conditions = [
+    queue !== undefined && sql`queue = ${queue}`,
+    since !== undefined && sql`died_at >= ${since}`,
+    error !== undefined && hasError(sql`reason`, error),
+    text !== undefined && mayContain(text),
+  ].filter((condition) => condition !== false);
+  return sql`${qlog}.qlog_dead_letters WHERE ${joined([sql`true`, ...conditions], ' AND ')}`;
 }
 
 /** The errors that the role may not read form one group, whose error is null. It comes first, so no limit hides it. `text` is a part of the error. */
@@ -54,7 +63,7 @@ export async function failures(tx: Transaction, since?: string, text?: string, s
       SELECT *, row_number() OVER (PARTITION BY error ORDER BY letters DESC, queue) AS rank FROM (
         SELECT ${errorOf(sql`reason`)} COLLATE "C" AS error, queue COLLATE "C", count(*) AS letters,
           min(died_at) AS first_at, max(died_at) AS last_at
-        FROM ${lettersSince(tx, since)} ${text === undefined ? sql`` : sql`AND ${mayContain(text)}`}
+        FROM ${lettersWith(tx, { since, text })}
         GROUP BY 1, 2) AS of_queue) AS ranked
     GROUP BY error ORDER BY error IS NOT NULL, letters DESC, error ${paged(PAGE_ROWS, skip)}`);
   return {
@@ -66,7 +75,7 @@ export async function failures(tx: Transaction, since?: string, text?: string, s
 }
 
 /** Counts the letters of one error in each queue. `more` are further columns. */
-function countByQueue(tx: Transaction, since: string | undefined, error: string, more = sql``): Sql {
+function countByQueue(tx: Transaction, filter: OneError, more = sql``): Sql {
   const { qlog, status } = tx;
 
   // A damaged letter has no id, and cannot be retried.
@@ -75,20 +84,19 @@ function countByQueue(tx: Transaction, since: string | undefined, error: string,
       ${status.read_only}::text IS NULL AND ${qlog}.has_queue_privilege(q.queue, 'manage') AS may_retry
     FROM (
       SELECT queue, count(*) AS letters, count(message_id) AS intact, max(died_at) AS last_at ${more}
-      FROM ${lettersSince(tx, since)} AND ${hasError(sql`reason`, error)} GROUP BY queue) AS counted
+      FROM ${lettersWith(tx, filter)} GROUP BY queue) AS counted
     JOIN ${qlog}.qlog_queues AS q USING (queue) ORDER BY letters DESC, queue`;
 }
 
 /** The queues that have one error, and its newest letters in all of them or in one. */
-export async function failedJobs(tx: Transaction, { since, error, queue, skip }: OfFailedJobs): Promise<FailedJobs> {
+export async function failedJobs(tx: Transaction, { skip, ...filter }: OfFailedJobs): Promise<FailedJobs> {
   await tx.widenMemory();
   return {
-    queues: await tx.rows<QueueOfFailure>(countByQueue(tx, since, error)),
+    queues: await tx.rows<QueueOfFailure>(countByQueue(tx, { ...filter, queue: undefined })),
     newest: await tx.rows<FailedJob>(sql`
       SELECT queue, consumer_group, message_id, died_at, left(${firstLine(sql`reason`)}, 300) AS error,
         left(payload::text, 300) AS excerpt
-      FROM ${lettersSince(tx, since)} AND ${hasError(sql`reason`, error)}
-        ${queue === undefined ? sql`` : sql`AND queue = ${queue}`}
+      FROM ${lettersWith(tx, filter)}
       ORDER BY died_at DESC NULLS LAST, queue, consumer_group, message_id ${paged(PAGE_ROWS, skip)}`),
   };
 }
@@ -102,7 +110,7 @@ export async function failedJobs(tx: Transaction, { since, error, queue, skip }:
 const LETTER_KEY = sql`hashtextextended((queue, consumer_group, message_id, "position")::text, 0)`;
 
 /** The letters that a dialog has shown. */
-interface Shown { error: string; since?: string; queues: string[]; keys: string[]; bytes: number }
+interface Shown { filter: Retry; queues: string[]; keys: string[]; bytes: number }
 
 /** The jobs that these letters stand for. */
 interface CountedJobs extends Shown { jobs: number; hasTwins: boolean }
@@ -120,7 +128,7 @@ function remember(preview: string, shown: CountedJobs): void {
   setTimeout(() => byPreview.delete(preview), KEPT_MS).unref();
 }
 
-function lettersOf({ error, queues, keys }: Shown): Sql {
+function lettersOf({ filter: { error }, queues, keys }: Shown): Sql {
   const names = queues.length > 0 ? joined(queues.map((queue) => sql`${queue}`), ', ') : sql`NULL`;
   return sql`state = 'dead' AND ${hasError(sql`last_error`, error)}
   AND ${LETTER_KEY} = ANY (${keys}::bigint[])
@@ -131,17 +139,16 @@ const retryStatement = ({ qlog }: Transaction, shown: Shown): Sql =>
   sql`UPDATE ${qlog}.qlog_messages SET visible_at = now()\nWHERE ${lettersOf(shown)}\nRETURNING message_id`;
 
 export async function previewRetry(
-  tx: Transaction, id: string, { since, error }: Retry,
+  tx: Transaction, id: string, filter: Retry,
 ): Promise<Pick<Preview, 'count' | 'sql' | 'queues' | 'warnings'>> {
   await tx.widenMemory();
-  const rows = await tx.rows<QueueOfFailure & { keys?: string[] | null; bytes: number }>(countByQueue(tx, since, error, sql`,
+  const rows = await tx.rows<QueueOfFailure & { keys?: string[] | null; bytes: number }>(countByQueue(tx, filter, sql`,
     array_agg(${LETTER_KEY}::text) FILTER (WHERE message_id IS NOT NULL) AS keys,
     bool_or((queue, consumer_group) IN (SELECT queue, consumer_group FROM ${tx.qlog}.qlog_stat_consumer_groups WHERE group_paused)) AS has_paused_group,
     sum(coalesce(octet_length(payload::text), length(payload_bytes), 0) + coalesce(octet_length(headers::text), 0)) AS bytes`));
   const retried = rows.filter((row) => row.may_retry && row.intact > 0);
   const shown = {
-    error,
-    since,
+    filter,
     queues: retried.map((row) => row.queue),
     keys: retried.flatMap((row) => row.keys ?? []),
     bytes: retried.reduce((sum, row) => sum + row.bytes, 0),
@@ -156,9 +163,9 @@ export async function previewRetry(
 }
 
 /** Retries the letters of the preview that are still there. Only a preview can say which those are. */
-export async function retry(tx: Transaction, { id, count }: Order, { since, error }: Retry, job: Job): Promise<void> {
+export async function retry(tx: Transaction, { id, count }: Order, filter: Retry, job: Job): Promise<void> {
   const shown = byPreview.get(id);
-  if (shown?.error !== error || shown.since !== since || shown.jobs !== count) throw changedMeanwhile();
+  if (shown?.jobs !== count || !isDeepStrictEqual(shown.filter, filter)) throw changedMeanwhile();
   await tx.widenMemory();
   if (count <= IN_MEMORY.letters && shown.bytes <= IN_MEMORY.bytes) {
     await tx.widenMemory('qlog.transaction_memory', IN_MEMORY.limit);

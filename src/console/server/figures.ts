@@ -4,9 +4,9 @@ import type { Duties, Finding, Group, Health, Keys, Lease, Queue, QueueSummary, 
 import type { Transaction } from './database';
 import { looksIn } from './messages';
 import { hasHistory } from './past';
-import { Trouble } from './problem';
+import { noSuchQueue } from './problem';
 import { paged, sql } from './sql';
-import { hasLiveHolder, namedLeases } from './work';
+import { hasLiveHolder, namedLeases, needsWorker } from './work';
 import type { Sql } from './sql';
 
 const RATE_WINDOW_MS = 15_000;
@@ -54,11 +54,7 @@ export async function queue(tx: Transaction, meter: Meter, name: string): Promis
       paused, partitions, owner::text, options, pg_has_role('pg_read_all_data', 'USAGE') AS reads_all, ${qlog}.has_queue_privilege(queue, 'push') AS push,
       ${qlog}.has_queue_privilege(queue, 'pop') AS pop, ${qlog}.has_queue_privilege(queue, 'manage') AS manage, ${looksIn(tx)} AS look
     FROM ${qlog}.qlog_stat_queues JOIN ${qlog}.qlog_queues USING (queue) WHERE queue = ${name}`);
-  if (!row) {
-    throw new Trouble({
-      kind: 'missing', title: 'There is no such queue', detail: `The queue "${name}" does not exist, or the role "${tx.status.role}" has no privilege on it.`,
-    });
-  }
+  if (!row) throw noSuchQueue(name, tx.status.role);
   const groups = await tx.rows<Group>(sql`
     SELECT consumer_group, lag, ready, blocked, leased, waiters, failures, oldest_unacked_age, last_pop, last_poll,
       group_paused AS paused, effective_options AS options,
@@ -96,17 +92,19 @@ export async function health(tx: Transaction, name?: string, whole?: string): Pr
   const ofQueue = name === undefined ? sql`true` : sql`queue = ${name}`;
 
   // qlog_health waits five minutes before it misses a consumer. A worker that is alive asks every few seconds.
-  // A group whose handler is held has its own finding, and needs no other worker. One that backs off, is paused or is at a limit has no ready messages.
+  // A group whose handler is held has its own finding, and needs no other worker.
   // Within a severity, the most dead letters or the longest backlog come first.
   const findings = await tx.rows<Finding>(sql`
     WITH found AS (SELECT severity, finding, queue, consumer_group, detail, hint FROM ${qlog}.qlog_health WHERE ${ofQueue} AND finding <> 'copied_flows_held'),
-    groups AS (SELECT queue, consumer_group, lag, ready, leased, waiters, watched_since, last_poll FROM ${qlog}.qlog_stat_consumer_groups
+    groups AS (SELECT queue, consumer_group, lag, ready, blocked, leased, waiters, watched_since, last_poll FROM ${qlog}.qlog_stat_consumer_groups
       WHERE ${ofQueue} AND NOT EXISTS (SELECT FROM found WHERE finding = 'server_down'))
     SELECT f.* FROM (TABLE found UNION ALL
-      SELECT 'warning', 'no_worker', queue, consumer_group, format('No worker asks for its messages, of which %s ready.%s', ready || CASE ready WHEN 1 THEN ' is' ELSE ' are' END,
+      SELECT 'warning', 'no_worker', queue, consumer_group, format('No worker asks for its messages, of which %s.%s',
+          CASE ready WHEN 0 THEN blocked || CASE blocked WHEN 1 THEN ' is' ELSE ' are' END || ' blocked' WHEN 1 THEN '1 is ready' ELSE ready || ' are ready' END,
           CASE WHEN leased > 0 THEN ' The sessions that took its leases have ended.' END),
         'Start a worker, or check the names of its queue and group.'
-      FROM groups WHERE ready > 0 AND waiters = 0 AND watched_since IS NOT NULL AND coalesce(last_poll < now() - interval '30 s', true) AND NOT ${hasLiveHolder(tx)}
+      FROM groups AS g WHERE CASE WHEN waiters = 0 AND watched_since IS NOT NULL AND coalesce(last_poll < now() - interval '30 s', true) AND NOT ${hasLiveHolder(tx)}
+          THEN ${needsWorker(tx)} END
         AND (queue, consumer_group) NOT IN (SELECT queue, consumer_group FROM found
           WHERE finding IN ('no_consumer', 'handler_held')) ${heldFlows(tx)}) AS f
     LEFT JOIN groups USING (queue, consumer_group) WHERE ${ofQueue}

@@ -5,7 +5,9 @@ import type { Order } from '../common/requests';
 import { perform, progressOf, unaccepted } from './actions';
 import { Cancelled } from './database';
 import type { Database } from './database';
+import { isVoid } from './effect';
 import { problemOf, Trouble } from './problem';
+import { sql } from './sql';
 
 const KEPT_MS = 3_600_000;
 const WATCH_MS = 300;
@@ -74,11 +76,14 @@ export class Jobs {
         ({ warnings } = tx);
 
         await perform(tx, order, job);
+
+        // A call that finds nothing to do may still have a side effect, as a resume has on a back-off.
+        if (isVoid(order.action, job)) await tx.rows(sql`ROLLBACK AND CHAIN`);
         job.state = 'committing';
       });
       job.state = 'done';
       job.warnings = unaccepted(order, warnings);
-      job.sql += 'COMMIT;';
+      job.sql += isVoid(order.action, job) ? 'ROLLBACK;' : 'COMMIT;';
     } catch (error) {
       job.problem = error instanceof Cancelled ? undefined : problemOf(error);
       const unknown = job.state === 'committing' && job.problem?.kind === 'connection';

@@ -2,13 +2,15 @@
 // Payloads have no index, so each request reads a bounded part, and says where the next one begins.
 import { PAGE_ROWS } from '../common/answers';
 import type { KeptHit, KeptPlace, KeptSearch } from '../common/answers';
+import { endOfAll, endsOf } from '../common/ends';
 import type { OfKept } from '../common/requests';
 import { containing } from './containing';
 import type { Transaction } from './database';
 import { HEADERS_ANEW } from './members';
 import { readsIn } from './messages';
 import { doneInAllGroups } from './outcomes';
-import { Trouble } from './problem';
+import { ofIds } from './past';
+import { noSuchQueue } from './problem';
 import { Sql, sql } from './sql';
 
 /** The bounds of one request. */
@@ -47,10 +49,7 @@ async function queuesToSearch(tx: Transaction, queue?: string): Promise<Place[]>
       ELSE 'searched' END AS kind
     FROM ${tx.qlog}.qlog_queues LEFT JOIN ${tx.qlog}.qlog_stat_queues USING (queue)
     ${queue === undefined ? sql`` : sql`WHERE queue = ${queue}`} ORDER BY convert_to(queue, 'UTF8')`);
-  if (queue !== undefined && rows.length === 0) {
-    const detail = `The queue "${queue}" does not exist, or the role "${tx.status.role}" has no privilege on it.`;
-    throw new Trouble({ kind: 'missing', title: 'There is no such queue', detail });
-  }
+  if (queue !== undefined && rows.length === 0) throw noSuchQueue(queue, tx.status.role);
   return rows;
 }
 
@@ -95,7 +94,7 @@ function matchesIn(tx: Transaction, slices: Slice[], text: string): Promise<Foun
     ORDER BY s.slice, m."position" DESC LIMIT ${PAGE_ROWS}`);
 }
 
-/** Of the states in several groups, a dead letter counts most. Only outcomes prove that a job was done. */
+/** Of the states in several groups, a dead letter counts most. Outcomes and the history tell how a finished job has ended. */
 async function withStates(tx: Transaction, found: Match[]): Promise<KeptHit[]> {
   if (found.length === 0) return [];
   const ids = found.map((hit) => hit.message_id);
@@ -103,8 +102,14 @@ async function withStates(tx: Transaction, found: Match[]): Promise<KeptHit[]> {
     SELECT queue, message_id, state FROM ${tx.qlog}.qlog_messages
     WHERE queue = ANY (${found.map((hit) => hit.queue)}::text[]) AND message_id = ANY (${ids}::uuid[]) ORDER BY state <> 'dead'`);
   const known = [...unfinished, ...(await doneInAllGroups(tx, ids)).map((row) => ({ ...row, state: 'done' as const }))];
-  return found.map(({ queue, partition, message_id, pushed_at, excerpt }) => {
-    const state = known.find((row) => row.queue === queue && row.message_id === message_id)?.state ?? 'finished';
+  const isOf = (hit: Match) => (row: Pick<Match, 'queue' | 'message_id'>): boolean => row.queue === hit.queue && row.message_id === hit.message_id;
+  const { rows, gap } = await ofIds(tx, found.filter((hit) => !known.some(isOf(hit))));
+  const groups = await tx.rows<{ queue: string; consumer_group: string }>(sql`
+    SELECT queue, consumer_group FROM ${tx.qlog}.qlog_stat_consumer_groups WHERE queue = ANY (${rows.map((row) => row.queue)}::text[])`);
+
+  return found.map((hit) => {
+    const { queue, partition, message_id, pushed_at, excerpt } = hit;
+    const state = known.find(isOf(hit))?.state ?? endOfAll(endsOf({ rows: rows.filter(isOf(hit)), gap }, groups.filter((group) => group.queue === queue), []));
     return { queue, partition, message_id, pushed_at, excerpt, state };
   });
 }

@@ -3,6 +3,7 @@ import type { Job } from '../common/answers';
 import type { Action } from '../common/requests';
 import { moreThanCounted } from './counted';
 import type { Transaction } from './database';
+import { rulesOf } from './order';
 import { Trouble } from './problem';
 import { Sql, sql } from './sql';
 
@@ -24,10 +25,13 @@ export async function refuseUnheldPause(tx: Transaction, action: KeyAction): Pro
   const namesOf = async (rows: Sql): Promise<string[]> =>
     (await tx.rows<{ name: string }>(sql`SELECT DISTINCT consumer_group AS name FROM ${rows} ORDER BY 1`)).map(({ name }) => name);
   const holding = await namesOf(sql`${tx.qlog}.qlog_messages WHERE ${ofKey(action)} AND state IN ('ready', 'retrying', 'paused', 'leased')`);
-  const title = 'The key cannot be paused';
+  const title = 'The partition cannot be paused';
+  if ((await rulesOf(tx, action.queue)).isNumbered) {
+    throw new Trouble({ kind: 'failed', title, detail: 'The queue is numbered.', hint: 'Pause the pops of a whole group or queue.' });
+  }
   if (holding.length === 0) {
     throw new Trouble({
-      kind: 'failed', title, detail: `No job of the key is ready, retrying or leased${action.group === undefined ? '' : ' in this group'}, so none could hold the pause.`,
+      kind: 'failed', title, detail: `No job of the partition is ready, retrying or leased${action.group === undefined ? '' : ' in this group'}, so none could hold the pause.`,
       hint: 'Try again when it has such a job, or pause the pops of a whole group or queue.',
     });
   }
@@ -36,8 +40,8 @@ export async function refuseUnheldPause(tx: Transaction, action: KeyAction): Pro
   if (idle.length > 0) {
     const listed = (names: string[]): string => names.map((name) => `"${name || 'default'}"`).join(', ');
     throw new Trouble({
-      kind: 'failed', title, detail: `A job must hold the pause in each group, and the key has none that is ready, retrying or leased in ${listed(idle)}.`,
-      hint: `You can pause it in ${listed(holding)}. Open the messages of the key, choose a group in the field Group, and click Pause key there.`,
+      kind: 'failed', title, detail: `A job must hold the pause in each group, and the partition has none that is ready, retrying or leased in ${listed(idle)}.`,
+      hint: `You can pause it in ${listed(holding)}. Open the messages of the partition, choose a group in the field Group, and click Pause partition there.`,
     });
   }
 }

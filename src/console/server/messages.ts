@@ -7,6 +7,7 @@ import type { Transaction } from './database';
 import { addDeaths } from './deaths';
 import type { Letter } from './deaths';
 import { Trouble } from './problem';
+import { eachMessage, markShared, withShared } from './shared';
 import { joined, paged, Sql, sql } from './sql';
 
 /** Payloads and errors have no index. One request searches this many messages, and the page asks for more. */
@@ -31,11 +32,11 @@ const REASON = masked(sql`last_error`);
 
 const all = (conditions: Sql[]): Sql => (conditions.length > 0 ? joined(conditions, '\n  AND ') : sql`true`);
 
-/** The conditions that narrow a scan. A delayed push has no position yet, and belongs to all groups at once. A postponed job belongs to its group. */
+/** The conditions that narrow a scan. */
 function narrowing({ queue, state, group, key, id }: Filter): Sql[] {
   return [
     sql`queue = ${queue} AND state = ${state}`,
-    group !== undefined && (state === 'delayed' ? sql`(consumer_group = ${group} OR "position" IS NULL)` : sql`consumer_group = ${group}`),
+    group !== undefined && sql`consumer_group = ${group}`,
     key !== undefined && sql`partition = ${key}`,
     id !== undefined && sql`message_id = ${id}`,
   ].filter((condition) => condition !== false);
@@ -50,22 +51,30 @@ function searching({ text, reason }: Filter): Sql[] {
   ].filter((condition) => condition !== false);
 }
 
-function picking(picked: Picked[], forAllGroups: boolean): Sql {
-  const ids = (rows: Picked[]): Sql => sql`message_id = ANY (${[...new Set(rows.map((row) => row.id))]}::uuid[])`;
-  const groups = [...new Set(picked.map((row) => row.group))];
-  if (forAllGroups || groups.every((group) => group === null)) return ids(picked);
-  if (groups.length === 1) return sql`consumer_group = ${groups[0] ?? null} AND ${ids(picked)}`;
-  const each = groups.map((group) => sql`consumer_group = ${group} AND ${ids(picked.filter((row) => row.group === group))}`);
+const idsOf = (rows: Picked[]): Sql => sql`message_id = ANY (${[...new Set(rows.map((row) => row.id))]}::uuid[])`;
 
-  // The scan looks up only the ids that stand outside the OR.
-  return sql`${ids(picked)}\n  AND (${joined(each, '\n    OR ')})`;
+/** The conditions on the group, among the rows that have a picked id. */
+function groupsOf({ filter: { group }, picked = [] }: Target): Sql[] {
+  const [first, ...others] = new Set(picked.flatMap((row) => row.group ?? []));
+  const inGroup = (name: string): Sql => sql`consumer_group = ${name}`;
+  const pickedIn = (name: string): Sql => sql`${inGroup(name)} AND ${idsOf(picked.filter((row) => row.group === name))}`;
+  return [
+    group !== undefined && inGroup(group),
+    first !== undefined && (others.length === 0 ? inGroup(first) : sql`(${joined([first, ...others].map(pickedIn), '\n    OR ')})`),
+  ].filter((condition) => condition !== false);
 }
 
 /** The messages of a target, without those for which `except` holds. */
 export type Selection = Target & { except?: Sql };
 
-export function matching({ filter, picked, except }: Selection): Sql {
-  return all([...narrowing(filter), ...searching(filter), ...picked ? [picking(picked, filter.state === 'delayed')] : [], ...except ? [sql`NOT ${except}`] : []]);
+export function matching(tx: Transaction, selection: Selection): Sql {
+  const { filter, picked, except } = selection;
+
+  // The scan looks up only the ids that stand outside an OR.
+  const inAnyGroup = all([...narrowing({ ...filter, group: undefined }), ...searching(filter), ...picked ? [idsOf(picked)] : []]);
+  const groups = groupsOf(selection);
+  const rows = filter.state === 'delayed' && groups.length > 0 ? withShared(tx, inAnyGroup, all(groups)) : all([inAnyGroup, ...groups]);
+  return except ? sql`${rows}\n  AND NOT ${except}` : rows;
 }
 
 /**
@@ -113,14 +122,15 @@ async function listFrom(tx: Transaction, source: Sql, slice: Slice, mark = ''): 
 
   const [rows, last] = [found.filter((row) => row.matches), found.at(-1)];
   await addDeaths(tx, slice.queue, rows, slice.all !== undefined);
+  await markShared(tx, slice.queue, rows);
   return { rows, searched: last?.n ?? 0, resume: last?.n === limit && rows.length <= PAGE_ROWS ? last.place : null };
 }
 
 /** Counts the rows of the lists themselves, because the views divide retries between `ready` and `delayed`. */
 export async function counts(tx: Transaction, queue: string, group?: string): Promise<Counts> {
   const of = (state: State): Sql => sql`(
-    SELECT json_build_object('count', count(${state === 'delayed' ? sql`DISTINCT message_id` : sql`*`}), 'exact', count(*) < ${COUNTED_ROWS})
-    FROM (SELECT message_id FROM ${tx.qlog}.qlog_messages WHERE ${matching({ filter: { queue, state, group } })} ORDER BY place LIMIT ${COUNTED_ROWS}) AS page)`;
+    SELECT json_build_object('count', count(${state === 'delayed' ? eachMessage(state) : sql`*`}), 'exact', count(*) < ${COUNTED_ROWS})
+    FROM (SELECT place, "position" FROM ${tx.qlog}.qlog_messages WHERE ${all(narrowing({ queue, state, group }))} ORDER BY place LIMIT ${COUNTED_ROWS}) AS page)`;
   return tx.row(sql`SELECT ${of('ready')} AS ready, ${of('leased')} AS leased, ${of('retrying')} AS retrying, ${of('delayed')} AS delayed,
     ${of('paused')} AS paused, ${of('dead')} AS dead`);
 }
@@ -129,7 +139,7 @@ export async function reasons(tx: Transaction, queue: string, group: string | un
   const rows = await tx.rows<{ reason: string | null; count: number; letters: number; total: number }>(sql`
     SELECT ${REASON} AS reason, sum(count) AS count, sum(sum(count)) OVER () AS letters, count(*) OVER () AS total
     FROM (SELECT last_error, count(*) FROM (
-      SELECT last_error FROM ${tx.qlog}.qlog_messages WHERE ${matching({ filter: { queue, group, state: 'dead' } })}
+      SELECT last_error FROM ${tx.qlog}.qlog_messages WHERE ${all(narrowing({ queue, group, state: 'dead' }))}
       ${exact ? sql`` : sql`ORDER BY place DESC LIMIT ${SAMPLED_LETTERS}`}) AS letters GROUP BY last_error) AS errors
     GROUP BY 1 ORDER BY 2 DESC, 1 ${paged(SUMMARY_ROWS, skip)}`);
   const letters = rows[0]?.letters ?? 0;
@@ -177,12 +187,13 @@ export async function message(tx: Transaction, queue: string, id: string, readsA
     SELECT message_id, "position", encode(place, 'hex') AS place, consumer_group, state, attempt, visible_at, last_error FROM ${tx.qlog}.qlog_messages
     WHERE queue = ${queue} AND message_id = ${id} ORDER BY consumer_group`);
   await addDeaths(tx, queue, copies, readsAll);
+  await markShared(tx, queue, copies);
   return {
     ...facts,
     payload: content(is_binary ? 'hex' : 'json', payload, payload_size),
     headers: content('json', headers, headers_size),
-    copies: copies.map(({ consumer_group, state, attempt, visible_at, last_error, died_at }) => (
-      { consumer_group, state, attempt, visible_at, last_error, died_at })),
+    copies: copies.map(({ consumer_group, state, position, shared, attempt, visible_at, last_error, died_at }) => (
+      { consumer_group, state, position, shared, attempt, visible_at, last_error, died_at })),
   };
 }
 

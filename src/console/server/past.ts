@@ -9,6 +9,9 @@ import type { Sql } from './sql';
 
 const EXCERPT = 300;
 const HOUR = 3600;
+
+/** Failures in a row are sought among so many of a queue's newest deliveries, and for so long. */
+const STREAKS = { events: 200, ms: 1000 };
 const STEP_HOURS: Record<OfTotals['days'], number> = { 1: 1, 7: 3, 14: 6 };
 const COLUMNS = sql`queue, message_id, partition, consumer_group, attempt, pushed_at, ended_at, extract(epoch FROM ended_at - popped_at) AS held,
   worker, role::text, outcome, erased`;
@@ -28,6 +31,30 @@ async function read<Row extends object>(tx: Transaction, statement: Sql): Promis
 /** The newest events of a job, oldest first. */
 export function ofId(tx: Transaction, queue: string | undefined, id: string): Promise<Past<JobEvent>> {
   return read(tx, sql`SELECT ${COLUMNS}, detail FROM ${tx.qlog}.queue_history(${queue ?? null}::text, ${id}::uuid, batch => ${JOB_EVENTS}::int)`);
+}
+
+/** The events that tell how these jobs have ended, oldest first and without their texts. */
+export function ofIds(tx: Transaction, jobs: Pick<JobEvent, 'queue' | 'message_id'>[]): Promise<Past<JobEvent>> {
+  return read(tx, sql`
+    SELECT ${COLUMNS}, NULL AS detail FROM unnest(${jobs.map((job) => job.queue)}::text[], ${jobs.map((job) => job.message_id)}::uuid[]) AS asked (name, id),
+      ${tx.qlog}.queue_history(name, id, outcomes => ${[...ENDINGS, 'redriven']}::text[], batch => ${JOB_EVENTS}::int)
+      WITH ORDINALITY ORDER BY ended_at, ordinality`);
+}
+
+interface Streak { queue: string; consumer_group: string; failures: number }
+
+/** The deliveries that have failed since the last ack, for each group of these queues. The answer is empty if the history cannot tell in time. */
+export async function failuresInARow(tx: Transaction, queues: string[]): Promise<Streak[]> {
+  if (!hasHistory(tx) || queues.length === 0) return [];
+
+  // A reject has only the event `dead`, and any other death has the attempt of the failure before it.
+  return await tx.unlessDenied(() => tx.rowsWithin<Streak>(STREAKS.ms, sql`
+    SELECT queue, consumer_group, count(DISTINCT (message_id, attempt)) AS failures FROM (
+      SELECT queue, consumer_group, message_id, attempt,
+        bool_or(outcome = 'acked') OVER (PARTITION BY queue, consumer_group ORDER BY ordinality DESC) AS is_mended
+      FROM unnest(${[...new Set(queues)]}::text[]) AS name,
+        ${tx.qlog}.queue_history(name, outcomes => '{acked, failed, rolled back, lease expired, dead}', batch => ${STREAKS.events}::int) WITH ORDINALITY) AS events
+    WHERE NOT is_mended GROUP BY 1, 2`)) ?? [];
 }
 
 /** The newest events of the jobs with any of these dedup ids, oldest first and without their texts. No job has an empty one. */

@@ -8,6 +8,9 @@ export class Trouble extends Error {
   }
 }
 
+export const noSuchQueue = (queue: string, role: string): Trouble =>
+  new Trouble({ kind: 'missing', title: 'There is no such queue', detail: `The queue "${queue}" does not exist, or the role "${role}" has no privilege on it.` });
+
 const OLDEST_VERSION = '3.0';
 
 /** Takes the versions of the installed extensions by their names, and throws if one is too old. Versions compare as numbers. */
@@ -21,14 +24,22 @@ export function refuseOutdated(versions: Record<string, string>): void {
   });
 }
 
+/** The pool says this if no connection became free. Its connections may serve slow requests, or wait for a server that hangs. */
+export const isPoolTimeout = (error: unknown): boolean => error instanceof Error && error.message === 'timeout exceeded when trying to connect';
+
+export const busy = (): Trouble =>
+  new Trouble({ kind: 'failed', title: 'The console is busy', hint: 'Its connections serve other slow requests. Wait for those or cancel them, and try again.' });
+
+/** What node-postgres says if a login or a statement gets no answer in time. */
+const SILENCE = /^(timeout expired|Connection terminated due to connection timeout|Query read timeout)$/;
+
 export function unreachable(error: unknown): Trouble {
   // If a name has several addresses, Node.js reports their errors as one without a message.
   const cause: unknown = error instanceof AggregateError ? error.errors[0] : error;
   const detail = cause instanceof Error ? cause.message : String(cause);
 
-  // The pool says this if it had no free connection. A server that does not answer gives another text.
-  if (detail === 'timeout exceeded when trying to connect') {
-    return new Trouble({ kind: 'failed', title: 'The console is busy', hint: 'Its connections serve other slow requests. Wait for those or cancel them, and try again.' });
+  if (SILENCE.test(detail)) {
+    return new Trouble({ kind: 'connection', title: 'PostgreSQL does not answer', hint: 'Check the server, its disks and the network. The console keeps trying.' });
   }
   if (cause instanceof DatabaseError && /^(28|3D|42)/.test(cause.code ?? '')) {
     return new Trouble({ kind: 'connection', title: 'PostgreSQL refuses the login', detail, hint: 'Check the database, role, password and sslmode that qlog-console was started with.' });
@@ -72,9 +83,9 @@ export function problemOf(error: unknown): Problem {
     case '57P03':
       return { kind: 'service', title: 'qlog is starting', ...told };
     case '55000':
-      // A key that cannot be paused and a paused queue have this code too, and concern only the action that met them.
-      if (error.message.startsWith('cannot pause')) return { kind: 'failed', title: 'The key cannot be paused', ...told };
-      return /paused/.test(error.message) ? { kind: 'failed', title: 'The queue is paused', ...told } : { kind: 'service', title: 'qlog is out of service', ...told };
+      // Apart from the outage above, this code concerns only the statement that met it.
+      if (error.message.startsWith('cannot pause')) return { kind: 'failed', title: 'The partition cannot be paused', ...told };
+      return { kind: 'failed', title: /\bqueue ".*" is paused$/s.test(error.message) ? 'The queue is paused' : 'PostgreSQL refuses this', ...told };
     default:
       return { kind: 'failed', title: 'PostgreSQL reports an error', ...told };
   }

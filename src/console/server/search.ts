@@ -6,6 +6,7 @@ import type { Transaction } from './database';
 import { KEEPS } from './kept';
 import { looksIn, readsIn } from './messages';
 import * as past from './past';
+import { noSuchQueue } from './problem';
 import { Sql, sql } from './sql';
 
 type Job = Pick<Hit, 'queue' | 'message_id'>;
@@ -76,6 +77,7 @@ export async function find(tx: Transaction, text: string, queue?: string): Promi
     SELECT queue, ${looksIn(tx)} AND damage IS NULL AS looks, ${readsIn(tx)} AND damage IS NULL AS reads, ${KEEPS} AS keeps,
       (options->>'numbered')::boolean IS TRUE AS is_numbered
     FROM ${tx.qlog}.qlog_queues ${queue === undefined ? sql`` : sql`WHERE queue = ${queue}`}`);
+  if (queue !== undefined && places.length === 0) throw noSuchQueue(queue, tx.status.role);
   const [visible, readable] = [places.filter((place) => place.looks), places.filter((place) => place.reads)];
   const id = text.trim();
 

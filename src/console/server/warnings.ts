@@ -2,15 +2,18 @@
 // The dialog shows these warnings, and an action is not carried out with one that the user has not seen.
 // An action that may stop a flow which the role cannot see is refused.
 import type { Warning } from '../common/answers';
-import type { Action } from '../common/requests';
+import type { Action, Target } from '../common/requests';
 import type { Transaction } from './database';
+import { isAlreadySo } from './effect';
 import { ofKey } from './key-actions';
 import type { KeyAction } from './key-actions';
 import { flowsAmong, headerOfFlow, HIDDEN_FLOW_HINT, mayHaveOpenFlow } from './members';
 import type { Members } from './members';
 import { mayRead } from './messages';
 import { countLater, rulesOf } from './order';
+import { hasHistory } from './past';
 import { Trouble } from './problem';
+import { countShared } from './shared';
 import { Sql, sql } from './sql';
 
 type Timing = Extract<Action, { kind: 'run' | 'reschedule' }>;
@@ -76,8 +79,10 @@ async function ofBackOff(tx: Transaction, queue: string): Promise<Warning[]> {
   return await backsOff(tx, queue) ? [{ code: 'back-off', text: 'A group of this queue backs off, and gets no job until that pause is over or you end it.' }] : [];
 }
 
-async function ofResume(tx: Transaction, queue: string, group?: string): Promise<Warning[]> {
-  return await backsOff(tx, queue, group) ? [{ code: 'ends back-off', text: 'This also ends the pause of a back-off, so jobs will call their service again at once.' }] : [];
+async function ofResume(tx: Transaction, action: Extract<Action, { kind: 'pause' | 'resume' | 'pause-group' | 'resume-group' }>): Promise<Warning[]> {
+  // Before 4.0, a resume of the pushes ends the pause too.
+  if (('side' in action && action.side === 'push' && hasHistory(tx)) || await isAlreadySo(tx, action)) return [];
+  return await backsOff(tx, action.queue, 'group' in action ? action.group : undefined) ? [{ code: 'ends back-off', text: 'This also ends the pause of a back-off, so jobs will call their service again at once.' }] : [];
 }
 
 async function ofRun(tx: Transaction, { target: { filter: { queue, state } } }: Timing, where: Sql): Promise<Warning[]> {
@@ -87,7 +92,7 @@ async function ofRun(tx: Transaction, { target: { filter: { queue, state } } }: 
     SELECT DISTINCT partition FROM ${tx.qlog}.qlog_messages WHERE queue = ${queue} AND state = 'paused' AND ${isKey}`);
   const held = paused.length === 0 ? 0 : await countWhere(tx, sql`${where} AND partition = ANY (${paused.map((row) => row.partition)}::text[])`);
   return [
-    ...about(held, 'paused key', 'A message whose key is paused for its group does not run before the key is resumed.'),
+    ...about(held, 'paused key', 'A message whose partition is paused for its group does not run before the partition is resumed.'),
     ...state === 'retrying' ? await ofBackOff(tx, queue) : [],
   ];
 }
@@ -106,9 +111,9 @@ async function ofReschedule(tx: Transaction, action: Extract<Timing, { at: strin
   const flows = tx.jobs ? await flowsAmong(tx, where, at) : [];
   return [
     ...about(placed, 'order', state === 'ready' && !isNumbered
-      ? 'A message with an ordered key is overtaken by the later ones, if no group has received it yet. Otherwise it holds them up until then.'
-      : 'A message with an ordered key holds up the later ones until then.'),
-    ...about(followers, 'followers', 'The later messages of the same key leave their lease too, and will be delivered again.'),
+      ? 'A message of an ordered partition is overtaken by the later ones, if no group has received it yet. Otherwise it holds them up until then.'
+      : 'A message of an ordered partition holds up the later ones until then.'),
+    ...about(followers, 'followers', 'The later messages of the same partition leave their lease too, and will be delivered again.'),
     ...about(outlived, 'retention', 'The retention of the queue may remove a message before that time.'),
     ...about(flows.reduce((sum, flow) => sum + flow.too_late, 0), 'deadline', 'A member of a flow will be deleted before that time, at the deadline of its flow.'),
     ...about(flows.find(isHidden)?.members ?? 0, 'deadline unknown', 'A member of a flow that this role does not see is deleted before that time, if its flow has an earlier deadline.'),
@@ -123,7 +128,7 @@ async function ofPause(tx: Transaction, action: KeyAction): Promise<Warning[]> {
       SELECT every(state = 'leased') AS only_leased, count(expires_at) AS expiring FROM ${tx.qlog}.qlog_messages
       WHERE ${ofKey(action)} AND state IN ('ready', 'retrying', 'paused', 'leased') GROUP BY consumer_group) AS groups`);
   return [
-    ...about(taken, 'taken', 'No job of the key waits, so a running one is taken from its worker to hold the pause. It runs again after the resume.'),
+    ...about(taken, 'taken', 'No job of the partition waits, so a running one is taken from its worker to hold the pause. It runs again after the resume.'),
     ...about(expiring, 'ttl', 'A message with a time to live is dropped if that ends during the pause.'),
   ];
 }
@@ -133,8 +138,13 @@ async function ofCorrection(tx: Transaction, where: Sql): Promise<Warning[]> {
   return about(followUps, 'follow-up', 'A flow does not keep its results for the replacement of its follow-up, so they may be gone when that runs.');
 }
 
-/** `where` is the condition for the messages of an action that has any. */
-export async function foresee(tx: Transaction, action: Action, where: Sql): Promise<Warning[]> {
+/** Whoever has chosen a group does not expect a change in the others. */
+async function ofOtherGroups(tx: Transaction, { filter: { state, group } }: Target, where: Sql): Promise<Warning[]> {
+  if (state !== 'delayed' || group === undefined) return [];
+  return about(await countShared(tx, where), 'shared', 'All groups share a message that has not entered its partition yet, so it changes for the other groups too.');
+}
+
+async function ofKind(tx: Transaction, action: Action, where: Sql): Promise<Warning[]> {
   switch (action.kind) {
     case 'delete':
       return ofFailedMembers(tx, action.target.filter.queue, where, 'lost');
@@ -148,10 +158,8 @@ export async function foresee(tx: Transaction, action: Action, where: Sql): Prom
       return ofRun(tx, action, where);
     case 'reschedule':
       return ofReschedule(tx, action, where);
-    case 'resume':
-      return ofResume(tx, action.queue);
-    case 'resume-group':
-      return ofResume(tx, action.queue, action.group);
+    case 'resume': case 'resume-group':
+      return ofResume(tx, action);
     case 'pause-key':
       return ofPause(tx, action);
     case 'resume-key':
@@ -159,4 +167,9 @@ export async function foresee(tx: Transaction, action: Action, where: Sql): Prom
     default:
       return [];
   }
+}
+
+/** `where` is the condition for the messages of an action that has any. */
+export async function foresee(tx: Transaction, action: Action, where: Sql): Promise<Warning[]> {
+  return [...'target' in action ? await ofOtherGroups(tx, action.target, where) : [], ...await ofKind(tx, action, where)];
 }

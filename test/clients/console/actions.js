@@ -34,7 +34,7 @@ run({
     await shows(excerpts(page), '3 / 5 / 6 / 7 / 8 / 9');
 
     // A message that is pushed after the count was not agreed to.
-    await page.getByRole('searchbox', { name: 'Key' }).fill('ann');
+    await page.getByRole('searchbox', { name: 'Partition' }).fill('ann');
     await button(page, 'Filter').click();
     await shows(excerpts(page), '7 / 8 / 9');
     await button(page, 'Delete').click();
@@ -237,7 +237,7 @@ run({
     const page = await open('queue', { queue });
     const field = (name) => page.getByRole('dialog').getByRole('textbox', { name });
     await button(page, 'Push a message').click();
-    for (const [name, value] of [['Payload', '{"n":  12345678901234567890}'], ['Key', 'ann'], ['Delay', 'soon'], ['Headers', '{"a": 1}']]) await field(name).fill(value);
+    for (const [name, value] of [['Payload', '{"n":  12345678901234567890}'], ['Partition', 'ann'], ['Delay', 'soon'], ['Headers', '{"a": 1}']]) await field(name).fill(value);
     await button(page, 'Push').click();
     await shows(page.getByRole('alert'), /invalid input syntax for type interval: "soon"/);
     await field('Delay').fill('5 h');
@@ -292,7 +292,7 @@ run({
     };
     assert.deepEqual([await change('pause-key', 2, { group: 'audit' }), await change('pause-key', 4), await change('pause-key', 4)], [1, 1, 0]);
     assert.equal(await states(), '1:paused 2:ready audit:1:paused audit:2:ready');
-    assert.equal(await change('pause-key', 0, { key: 'nobody' }), 'The key cannot be paused');
+    assert.equal(await change('pause-key', 0, { key: 'nobody' }), 'The partition cannot be paused');
     assert.equal(await change('resume-key', 1), 'More messages match than were counted');
     assert.equal(await change('resume-key', 1, { group: '' }), 1);
     assert.equal(await sql("SELECT payload FROM queue_pop('jobs', 9)"), '1 2');

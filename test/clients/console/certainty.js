@@ -134,7 +134,7 @@ run({
       SELECT queue_ack(lease_id) FROM queue_pop('calls', partition => 'well')`);
     await sql("SELECT queue_pause('calls', partition => 'held')");
     const page = await open('queue', { queue: 'calls' });
-    const keys = rows(page, 'Refused and paused keys');
+    const keys = rows(page, 'Refused and paused partitions');
     await shows(keys, /^refused banned 429 from Ann 3 in (60 min|1 h) [^/]*\/ paused held An operator or a job has paused it. 3 when resumed[^/]*$/);
 
     // A pause of the whole queue blocks every key, and holds none.
@@ -144,17 +144,17 @@ run({
     await sql("SELECT queue_resume('calls', 'pop')");
     await button(page, 'Refresh now').click();
 
-    await button(keys.filter({ hasText: 'banned' }), 'Resume key').click();
-    await confirm(page, 'Resume the key', /The key was resumed/);
+    await button(keys.filter({ hasText: 'banned' }), 'Resume partition').click();
+    await confirm(page, 'Resume the partition', /The partition was resumed/);
     assert.equal(await sql("SELECT payload FROM queue_pop('calls', partition => 'banned', auto_ack => true)"), '1');
     await shows(keys, /^paused held [^/]*$/);
-    await button(rows(page, 'Busiest keys').filter({ hasText: 'well' }), 'Pause key').click();
-    await confirm(page, 'Pause the key', /The key was paused/);
-    await button(keys.filter({ hasText: 'held' }), 'Resume key').click();
-    await confirm(page, 'Resume the key', /The key was resumed/);
+    await button(rows(page, 'Busiest partitions').filter({ hasText: 'well' }), 'Pause partition').click();
+    await confirm(page, 'Pause the partition', /The partition was paused/);
+    await button(keys.filter({ hasText: 'held' }), 'Resume partition').click();
+    await confirm(page, 'Resume the partition', /The partition was resumed/);
     await go(page, 'messages', { queue: 'calls', key: 'banned' });
-    await button(page, 'Pause key').click();
-    await confirm(page, 'Pause the key', /The key was paused/);
+    await button(page, 'Pause partition').click();
+    await confirm(page, 'Pause the partition', /The partition was paused/);
     assert.equal(await sql('SELECT partition, reason FROM qlog_blocked_partitions ORDER BY 1'), 'banned|pause well|pause');
   },
 
@@ -173,7 +173,7 @@ run({
     await sql("SELECT queue_back_off(lease_id, retry_after => '1 h', reason => '503') FROM queue_pop('calls')");
     const page = await open('queue', { queue: 'calls' }, { clock: true });
     await comesToShow(panel(page, 'Back-off'), /More workers would not help/);
-    assert.equal(await panel(page, 'Refused and paused keys').count(), 0);
+    assert.equal(await panel(page, 'Refused and paused partitions').count(), 0);
     await sql("SELECT queue_resume('calls', 'pop')");
     await comesToShow(panel(page, 'Back-off'), /The pause is over, but these jobs keep their own waits/);
     await sql("UPDATE qlog_messages SET visible_at = now() WHERE state = 'retrying'");
@@ -303,7 +303,7 @@ run({
     await sql("SELECT queue_pause('jobs', partition => 'key ' || n) FROM generate_series(11, 21) AS n");
     await (await connect({ application_name: 'packer' })).query("SELECT FROM queue_pop('jobs', lease => '1 h')");
     const page = await open('queue', { queue: 'jobs' });
-    for (const name of ['Refused and paused keys', 'Blocked keys']) {
+    for (const name of ['Refused and paused partitions', 'Blocked partitions']) {
       await button(panel(page, name), '2').click();
       await shows(rows(page, name), /^(paused )?key 21 [^/]*$/);
     }

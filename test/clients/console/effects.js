@@ -2,7 +2,7 @@
 'use strict';
 
 const assert = require('node:assert/strict');
-const { atEnd, becomes, button, comesToShow, confirm, connect, fill, go, kill, link, open, panel, please, run, shows, sql, startConsole } = require('./support');
+const { atEnd, becomes, button, comesToShow, confirm, connect, dialogOf, fill, go, kill, link, open, panel, please, run, shows, sql, startConsole } = require('./support');
 
 const queue = 'jobs';
 const create = (options = {}) => sql('SELECT queue_create($1, $2::jsonb)', queue, JSON.stringify({ lease: '1 h', consumed_retention: '1 day', ...options }));
@@ -106,7 +106,7 @@ const TABLE = [
   ['Correct and run', 'retrying', correct, {
     'member of a flow': { refusal: /A member of an open flow cannot be corrected/ },
     'long job': ['2:ready 9:ready', /The steps would be repeated/],
-    'ordered key': { refusal: /A correction would change the order of the key/ },
+    'ordered key': { refusal: /A correction would change the order of the partition/ },
     'ttl': '2:ready:ttl 9:ready:ttl',
     'two groups': ['2:ready 9:ready audit:1:ready audit:2:ready audit:9:ready', /Other groups would do this job twice/],
   }],
@@ -237,18 +237,6 @@ async function asOperator() {
   return startConsole(['user=operator']);
 }
 
-/** Previews an action as the page does. Its `confirm` accepts the warnings, and returns the job. */
-async function dialogOf({ api }, action) {
-  const { answer: shown } = await api('preview', action);
-  const codes = shown.warnings?.map(({ code }) => code);
-  async function carryOut() {
-    let { answer } = await api('start', { id: shown.id, action, count: shown.count, counted_at: shown.counted_at, previewed: true, accepted: codes });
-    while (['running', 'committing'].includes(answer.state)) ({ answer } = await api(`job?id=${shown.id}`));
-    return answer;
-  }
-  return { ...shown, codes, confirm: carryOut };
-}
-
 const only = (state, id, group = '') => ({ filter: { queue, state }, picked: [{ id, group }] });
 const correctionOf = (id, also = []) => ({ kind: 'correct', queue, id, payload: { format: 'json', text: '9' }, also });
 const inAnHour = () => new Date(Date.now() + 3_600_000).toISOString();
@@ -327,7 +315,7 @@ run({
     assert.equal((await (await dialogOf(at, { ...all, at: new Date(Date.now() + 600_000).toISOString() })).confirm()).touched, 3);
   },
 
-  async 'an option that refuses or loses messages says so, and only a resume ends a back-off'(at) {
+  async 'an option that refuses or loses messages says so, and only a resume of the pops ends a back-off'(at) {
     const change = (name, value) => dialogOf(at, { kind: 'options', queue, changes: [{ name, value }] });
     await create();
     await fill(queue, 1, 2);
@@ -340,8 +328,11 @@ run({
     await sql("SELECT queue_back_off(lease_id, retry_after => '1 h') FROM queue_pop('jobs')");
     assert.equal((await (await change('lease', '2 h')).confirm()).state, 'done');
     assert.equal((await (await dialogOf(at, { kind: 'pause', queue, side: 'push' })).confirm()).state, 'done');
-    const resume = await dialogOf(at, { kind: 'resume', queue, side: 'push' });
-    assert.deepEqual([await pop(), resume.codes], ['', ['ends back-off']]);
+    const ofPushes = await dialogOf(at, { kind: 'resume', queue, side: 'push' });
+    assert.deepEqual([ofPushes.codes, (await ofPushes.confirm()).state, await pop()], [[], 'done', '']);
+    assert.equal((await (await dialogOf(at, { kind: 'pause', queue, side: 'pop' })).confirm()).state, 'done');
+    const resume = await dialogOf(at, { kind: 'resume', queue, side: 'pop' });
+    assert.deepEqual(resume.codes, ['ends back-off']);
     await resume.confirm();
     assert.equal(await pop(), '2');
   },
@@ -525,15 +516,15 @@ run({
 
     const page = await open('queue', { queue });
     const dialog = page.getByRole('dialog');
-    await button(panel(page, 'Busiest keys'), 'Pause key').click();
-    await shows(dialog.getByRole('alert'), /The key cannot be paused.* or leased in "audit"\. You can pause it in "default"\./);
+    await button(panel(page, 'Busiest partitions'), 'Pause partition').click();
+    await shows(dialog.getByRole('alert'), /The partition cannot be paused.* or leased in "audit"\. You can pause it in "default"\./);
     assert(await dialog.locator('[type=submit]').isDisabled());
     await button(dialog, 'Go back').click();
-    await link(panel(page, 'Busiest keys'), 'ann').click();
+    await link(panel(page, 'Busiest partitions'), 'ann').click();
     await panel(page, 'Messages').getByRole('combobox').selectOption({ label: 'default' });
-    await button(page, 'Pause key').click();
-    await shows(dialog, /No job of the key ann in the group default will start/);
-    await confirm(page, 'Pause the key', /The key was paused/);
+    await button(page, 'Pause partition').click();
+    await shows(dialog, /No job of the partition ann in the group default will start/);
+    await confirm(page, 'Pause the partition', /The partition was paused/);
     assert.equal(await messages(), '1:paused 2:ready');
   },
 
@@ -639,7 +630,7 @@ run({
     await page.goForward();
     await shows(page.getByRole('group', { name: 'Actions' }), /All delayed messages/);
     await button(page, 'Delete').click();
-    await shows(page.getByRole('dialog'), /If only some groups have postponed it, the others keep it as it is/);
+    await shows(page.getByRole('dialog'), /the groups in which it does not match keep it as it is/);
     await confirm(page, 'Delete 1 message', /1 message was deleted/);
     assert.equal(await messages(), 'audit:1:ready');
   },

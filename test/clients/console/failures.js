@@ -154,7 +154,7 @@ run({
     await link(page, 'By payload').click();
     await page.getByLabel('Payload contains').fill('"note" :"<IMG');
     await button(page, 'Search').click();
-    await shows(panel(page, 'Search by payload'), /read all that is kept: 2 messages in 1 queue.* finished {"order.* leaves out the finished jobs of 1 queue without consumed_retention/);
+    await shows(panel(page, 'Search by payload'), /read all that is kept: 2 messages in 1 queue.* done {"order.* leaves out the finished jobs of 1 queue without consumed_retention/);
     await link(page, payload).click();
     await button(page, 'Run again').click();
     await shows(page.getByRole('dialog'), /no dedup id.* Every group gets the job These groups will all do it again: default, audit/);
@@ -227,7 +227,7 @@ run({
   async 'the pause of a group is shown apart from the longer waits of its keys'() {
     for (const key of 'abc') await fill('calls', 1, 1, key);
     await sql("SELECT queue_back_off(min(lease_id), retry_after => '20 min') FROM queue_pop('calls', 3, max_partitions => 3)");
-    await shows(panel(await open('queue', { queue: 'calls' }), 'Back-off'), /Pops wait for another [1-5] min.* 3 messages in 3 keys\..* the last key goes on in (1\d|20) min/);
+    await shows(panel(await open('queue', { queue: 'calls' }), 'Back-off'), /Pops wait for another [1-5] min.* 3 messages in 3 partitions\..* the last partition goes on in (1\d|20) min/);
   },
 
   async 'an error that begins with a blank line is shown, found and retried by its text'({ api }) {
@@ -244,7 +244,7 @@ run({
     const page = await open();
     await link(panel(page, 'Findings'), 'calls').click();
     await shows(panel(page, 'Back-off'), /Pops wait for another \d.* The back-off holds back 3 messages\. Last errors.*429 <img src=x onerror=alert\(1\)> 1 in /);
-    await shows(rows(page, 'Blocked keys'), /its service unavailable/);
+    await shows(rows(page, 'Blocked partitions'), /its service unavailable/);
     assert.deepEqual((await api('health?queue=calls')).answer.kinds.map(({ first }) => first[0].finding), ['back_off']);
     await button(page, 'End the back-off').click();
     await confirm(page, 'End the back-off', /was ended, and 1 job made due/);
@@ -274,8 +274,8 @@ run({
     assert.equal(await blocked(), 'held pause');
 
     const page = await open('queue', { queue: 'calls' });
-    await link(panel(page, 'Blocked keys'), 'held').click();
-    await shows(page.locator('main'), /holds the pause of its key/);
+    await link(panel(page, 'Blocked partitions'), 'held').click();
+    await shows(page.locator('main'), /holds the pause of its partition/);
     assert.equal((await act({ kind: 'run', target: { filter: { queue: 'calls', state: 'paused' } } }, 1)).state, 'done');
     assert.equal(await blocked(), 'none');
   },

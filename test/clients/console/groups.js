@@ -35,7 +35,7 @@ run({
     assert.equal(await stored(), '{"retry_limit": 12}|{}|');
     await shows(namesAndLimits(page), 'default 12 retries / billing paused 12 retries / search 12 retries');
     await shows(panel(page, 'Findings'), /billing: The consumer group is paused\. .*click "Resume group"/);
-    await shows(rows(page, 'Blocked keys'), /^ann billing its group is paused 3/);
+    await shows(rows(page, 'Blocked partitions'), /^ann billing its group is paused 3/);
     await go(page, 'message', { queue, id: await sql('SELECT message_id FROM qlog_messages ORDER BY "position" LIMIT 1') });
     await shows(page.getByRole('note').filter({ hasText: 'no worker can take it' }), /In the group billing: The consumer group is paused\./);
     await go(page, '');
@@ -143,7 +143,7 @@ run({
     await fill(queue, 1, 3, 'ann');
     assert.deepEqual([await pop('billing'), await sql("SELECT count(*) FROM queue_pop('orders', 9, 'search', auto_ack => true)")], ['1', '1']);
     const page = await open('queue', { queue });
-    await shows(rows(page, 'Blocked keys'),
+    await shows(rows(page, 'Blocked partitions'),
       /^ann default its group is paused 3 .* billing the group's own concurrency_limit is reached 2 .* search the group's own rate_limit or partition_rate_limit is reached 2/);
     assert.deepEqual((await api('health?queue=orders')).answer.kinds.map(({ first: [{ finding, consumer_group }] }) => [finding, consumer_group]), [['paused', '']]);
   },

@@ -150,7 +150,7 @@ run({
     await shows(page.locator('header'), /standby/);
     await link(page, 'Server').click();
     await shows(panel(page, 'Replication'), /This standby is following/);
-    await shows(panel(await open('queue', { queue: 'jobs' }, { at: standby }), 'Blocked keys'), /A standby does not see those that wait for a rate limit/);
+    await shows(panel(await open('queue', { queue: 'jobs' }, { at: standby }), 'Blocked partitions'), /A standby does not see those that wait for a rate limit/);
     await shows(panel(await open('server'), 'Replication').locator('tbody tr'), /^standby streaming async/);
     assert.equal(await sql('SELECT count(*) FROM qlog_messages'), '3');
   },

@@ -89,14 +89,14 @@ run({
       if (i % 4 === 1) await sql("SELECT queue_release($1::bigint, delay => '1 h')", held);
     }
     await nack(await lease(5), '0');
-    const rows = async (where) => Number(await sql(`SELECT count(DISTINCT (message_id, CASE WHEN state <> 'delayed' THEN consumer_group END)) FROM qlog_messages WHERE ${where}`));
+    const rows = async (where) => Number(await sql(`SELECT count(DISTINCT (message_id, CASE WHEN state <> 'delayed' OR position IS NOT NULL THEN consumer_group END)) FROM qlog_messages WHERE ${where}`));
 
     const page = await open('queue', { queue });
     const depth = await sql("SELECT count(*) FROM qlog_messages WHERE state <> 'dead' AND position IS NOT NULL GROUP BY consumer_group ORDER BY 1 DESC LIMIT 1");
     const dead = await rows("state = 'dead'");
     await shows(page.locator('.figures'), new RegExp(`^Depth ${depth} .* Dead letters ${dead}$`));
-    await shows(panel(page, 'Busiest keys'), containing(`10 of ${await sql('SELECT count(*) FROM qlog_stat_partitions WHERE next_position > 0')} keys`));
-    await shows(panel(page, 'Blocked keys'), containing(` ${await sql('SELECT count(*) FROM qlog_blocked_partitions')} key`));
+    await shows(panel(page, 'Busiest partitions'), containing(`10 of ${await sql('SELECT count(*) FROM qlog_stat_partitions WHERE next_position > 0')} partitions`));
+    await shows(panel(page, 'Blocked partitions'), containing(` ${await sql('SELECT count(*) FROM qlog_blocked_partitions')} partition`));
     const [summary] = (await api('queues')).answer;
     const leased = await rows("state = 'leased'");
     assert.deepEqual([summary.depth, summary.leased, summary.dead], [Number(depth), leased, dead]);
@@ -152,7 +152,7 @@ run({
     for (const key of ['ann', 'bob']) await fill(queue, 1, 2, key);
     await sql("SELECT queue_pause('jobs', partition => 'ann'), schedule_set('jobs', 'rare', '1000 days')");
     assert.deepEqual((await api('keys?queue=jobs')).answer.busiest.map((row) => `${row.partition} ${row.is_paused}`).sort(), ['ann true', 'bob false']);
-    await shows((await open('messages', { queue, key: 'ann' })).getByRole('button', { name: / key$/ }), 'Resume key');
+    await shows((await open('messages', { queue, key: 'ann' })).getByRole('button', { name: / partition$/ }), 'Resume partition');
 
     await sql("CREATE ROLE manager LOGIN; SELECT queue_grant('jobs', 'manager', 'manage')");
     atEnd(() => sql('DROP OWNED BY manager; DROP ROLE manager'));

@@ -124,6 +124,18 @@ async function confirm(page, verb, report) {
   return statements;
 }
 
+/** Previews an action as the page does. Its `confirm` accepts the warnings, and returns the job. */
+async function dialogOf({ api }, action) {
+  const { answer: shown } = await api('preview', action);
+  const codes = shown.warnings?.map(({ code }) => code);
+  async function carryOut() {
+    let { answer } = await api('start', { id: shown.id, action, count: shown.count, counted_at: shown.counted_at, previewed: true, accepted: codes });
+    while (['running', 'committing'].includes(answer.state)) ({ answer } = await api(`job?id=${shown.id}`));
+    return answer;
+  }
+  return { ...shown, codes, confirm: carryOut };
+}
+
 /** Makes dead letters of the next messages. */
 const kill = (queue, n, reason, group = '') =>
   sql('SELECT sum(queue_reject(lease_id, reason => $3)) FROM (SELECT DISTINCT lease_id FROM queue_pop($1::text, $2, $4)) AS l', queue, n, reason, group);
@@ -165,4 +177,4 @@ async function run(tests) {
   }
 }
 
-module.exports = { atEnd, becomes, button, comesToShow, confirm, connect, excerpts, fill, go, kill, link, open, panel, please, run, shows, sql, startConsole };
+module.exports = { atEnd, becomes, button, comesToShow, confirm, connect, dialogOf, excerpts, fill, go, kill, link, open, panel, please, run, shows, sql, startConsole };

@@ -52,7 +52,7 @@ run({
     await shows(panel(page, 'Reasons').getByRole('button'), '1 invalid input syntax for type numeric: "12,50"');
     await excerpts(page).click();
     await shows(panel(page, 'State'), /dead 2 attempts.*Last error invalid input syntax for type numeric: "12,50"/);
-    await shows(panel(page, 'Details'), /Key bob.*Dedup id once/);
+    await shows(panel(page, 'Details'), /Partition bob.*Dedup id once/);
     await shows(page.getByLabel('Headers as text'), '{ "source": "till" }');
     await shows(panel(page, 'History'), /pushed.*failed attempt 1.*invalid input syntax.*failed attempt 2.*dead/);
     await comesToShow(panel(page, 'Trace'), /pushed.*delivered.*attempt 1.*nacked.*invalid input syntax.*delivered.*attempt 2.*dead/);
@@ -111,7 +111,7 @@ run({
       await sql(`SELECT queue_create('${queue}', '${JSON.stringify(options)}')`);
       await fill(queue, 1, 2, 'ann');
       await sql(`SELECT FROM queue_pop('${queue}', lease => '1 h')`);
-      await shows(panel(await open('queue', { queue }), 'Blocked keys').locator('tbody tr'), new RegExp(`^ann ${queue} is reached 1`));
+      await shows(panel(await open('queue', { queue }), 'Blocked partitions').locator('tbody tr'), new RegExp(`^ann ${queue} is reached 1`));
     }
     const id = await sql("SELECT message_id FROM qlog_messages WHERE queue = 'concurrency_limit' AND state = 'ready'");
     await shows((await open('message', { queue: 'concurrency_limit', id })).getByRole('note'), /It waits because concurrency_limit is reached/);
@@ -126,8 +126,8 @@ run({
 
     const page = await open('queue', { queue: 'orders' }, { clock: true });
     await shows(panel(page, 'Consumer groups').locator('tbody tr'), /^default 12 retries 9 \S+ \S+ 5 2 0 (now|.* ago) .* \/ audit 12 retries 9 \S+ \S+ 0 0 0 never/);
-    await shows(panel(page, 'Busiest keys').locator('tbody tr'), /^ann 12 .* \/ bob 4 /);
-    await shows(panel(page, 'Blocked keys').locator('tbody tr'), /^ann default an earlier message is leased 5 in /);
+    await shows(panel(page, 'Busiest partitions').locator('tbody tr'), /^ann 12 .* \/ bob 4 /);
+    await shows(panel(page, 'Blocked partitions').locator('tbody tr'), /^ann default an earlier message is leased 5 in /);
     await shows(panel(page, 'Leases').locator('tbody tr'), new RegExp(`^packer ${process.env.PGUSER} · pid \\d+ default ann 2 `));
     await comesToShow(panel(page, 'Depth'), /depth ?9 ?dead ?0$/);
     await becomes(() => page.locator('canvas').count(), 3);
@@ -137,7 +137,7 @@ run({
     // A rate forgets old pushes, so these go on until it shows.
     await comesToShow(page.locator('.figures'), /Pushed\/s (0\.\d|[1-9])/, () => fill('orders', 1, 1));
 
-    await link(panel(page, 'Blocked keys'), 'ann').click();
+    await link(panel(page, 'Blocked partitions'), 'ann').click();
     await shows(excerpts(page), '1 / 2');
   },
 
@@ -159,7 +159,7 @@ run({
       await button(page, to).click();
       await shows(excerpts(page), wanted);
     }
-    for (const [label, value] of [['Payload contains', '0% a'], ['Key', 'ann'], ['Id', id]]) {
+    for (const [label, value] of [['Payload contains', '0% a'], ['Partition', 'ann'], ['Id', id]]) {
       await page.getByRole('searchbox', { name: label }).fill(value);
       await button(page, 'Filter').click();
       await shows(excerpts(page), '{"to": "100% Ann"}');
@@ -210,7 +210,7 @@ run({
     await fill('jobs', 1, 3);
     const page = await open('messages', { queue: 'jobs' }, { clock: true });
     await page.locator('tbody').getByRole('checkbox').nth(1).check();
-    await page.getByRole('searchbox', { name: 'Key' }).fill('unsent');
+    await page.getByRole('searchbox', { name: 'Partition' }).fill('unsent');
     await sql("SELECT FROM queue_pop('jobs', auto_ack => true); SELECT queue_push('jobs', '4')");
     await comesToShow(excerpts(page), '2 / 3 / 4');
     await shows(page.locator('tr:has(input:checked) .excerpt'), '2');
@@ -252,15 +252,15 @@ run({
     await link(page.locator('table'), queue).click();
     await has(page.locator('h1'), queue);
     await has(panel(page, 'Consumer groups'), group);
-    await has(panel(page, 'Busiest keys'), key);
-    await has(panel(page, 'Blocked keys'), key, group);
+    await has(panel(page, 'Busiest partitions'), key);
+    await has(panel(page, 'Blocked partitions'), key, group);
     await has(panel(page, 'Leases'), odd('a'), odd('r').replace('"', '""'), group, key);
     assert.equal(await page.title(), `${queue} · Overview · qlog`);
 
     await link(page, /^Dead letters/).click();
     await panel(page, 'Reasons').getByRole('button').click();
     await page.getByLabel('Group').selectOption({ label: group });
-    await page.getByRole('searchbox', { name: 'Key' }).fill(key);
+    await page.getByRole('searchbox', { name: 'Partition' }).fill(key);
     await page.getByRole('searchbox', { name: 'Payload contains' }).fill("(1)>'");
     await button(page, 'Filter').click();
     await has(page.locator('tbody'), JSON.stringify(odd('p')), error, key, group);
@@ -316,7 +316,7 @@ run({
     await kill(queue, 1, 'e'.repeat(500));
     const page = await open('', {}, { viewport: { width: 360, height: 700 }, colorScheme: 'dark' });
     await panel(page, '1 queue').waitFor();
-    for (const [view, params, last] of [['', {}, '1 queue'], ['queue', { queue }, 'Busiest keys'], ['messages', { queue, state: 'dead' }, 'Reasons'],
+    for (const [view, params, last] of [['', {}, '1 queue'], ['queue', { queue }, 'Busiest partitions'], ['messages', { queue, state: 'dead' }, 'Reasons'],
       ['message', { queue, id }, 'Payload'], ['options', { queue }, 'Other'], ['server', {}, 'Workers']]) {
       await go(page, view, params);
       await panel(page, last).waitFor();
