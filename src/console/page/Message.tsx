@@ -102,11 +102,12 @@ function ContentPanel({ queue, id, part, content }: Of & { part: 'payload' | 'he
 }
 
 function Facts({ queue, message }: { queue: Queue; message: Found }): ReactElement {
-  const { partition, position, pushed_at, expires_at, dedup_id } = message;
+  const { partition, position, priority, pushed_at, expires_at, dedup_id } = message;
   const moment = (at: string): ReactElement => <>{local(at)} <span className="faint">(<Time at={at} />)</span></>;
   const facts: Record<string, ReactNode> = {
     'Partition': <Go href={to('messages', { queue: queue.queue, key: partition })}><Name name={partition} empty="no partition" /></Go>,
     'Position': position,
+    'Priority': priority,
     'Pushed': pushed_at && moment(pushed_at),
     'Expires': expires_at && moment(expires_at),
     'Dedup id': dedup_id && <Name name={dedup_id} />,

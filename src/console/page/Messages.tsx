@@ -12,7 +12,7 @@ import { count, plural, short } from './format';
 import { Pages, useSkip } from './Pages';
 import { usePage } from './paging';
 import type { Page } from './paging';
-import { DiedAt, Empty, Go, Grid, GroupOf, Loaded, Name, NextTime, Panel, STATES, Time, WhyNot } from './parts';
+import { Count, DiedAt, Empty, Go, Grid, GroupOf, Loaded, Name, NextTime, Panel, STATES, Time, WhyNot } from './parts';
 import { QueueFrame } from './QueueFrame';
 import { to, useParams } from './routes';
 import type { Params } from './routes';
@@ -195,6 +195,7 @@ function List({ queue, filter }: { queue: Queue; filter: Filter }): ReactElement
         },
         rows.some((row) => row.partition) && { title: 'Partition', is: ['wide'], cell: (row) => <span className="brief"><Name name={row.partition} empty="–" /></span> },
         queue.groups.length > 1 && { title: 'Group', cell: (row) => <span className="brief"><GroupOf copy={row} /></span> },
+        rows.some((row) => row.priority) && { title: 'Priority', is: ['number', 'wide'], cell: (row) => <Count n={row.priority} /> },
         { title: 'Attempts', is: ['number', 'wide'], cell: (row) => <span className={row.attempt ? undefined : 'faint'}>{count(row.attempt)}</span> },
         { title: 'Pushed', is: DUE[state] || state === 'dead' ? ['number', 'wide'] : ['number'], cell: (row) => <Time at={row.pushed_at} /> },
         DUE[state] !== undefined && { title: DUE[state], is: ['number'], cell: (row) => (state === 'retrying' ? <NextTime at={row.visible_at} /> : <Time at={row.visible_at} />) },

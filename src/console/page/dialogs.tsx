@@ -184,7 +184,7 @@ export function CorrectDialog({ queue: { queue, groups }, id, state, copies, con
         <>
           <b>{plural(n, 'failed message')}</b> will be replaced by this one, which gets a new id and goes behind the messages that wait.
           {groups.length > 1 && <> The job is {states}.</>}
-          {' '}The new message keeps the partition, the headers and the dedup id. {lifetime}
+          {' '}The new message keeps the partition, the priority, the headers and the dedup id. {lifetime}
         </>
       )}>
       {error !== null && <Text size="sm" lineClamp={4} className="alarming mono prose">{error}</Text>}
@@ -208,7 +208,7 @@ export function RunAgainDialog({ queue, id }: { queue: Queue; id: string }): Rea
     <ActionDialog title="Run again" action={{ kind: 'run-again', queue: name, id }} verb={() => 'Push it again'} unchanged={nothingPushed}
       done={(job) => <Pushed queue={name} job={job}>{`The job was pushed again.${pauseNote(queue)}`}</Pushed>}>
       <Text size="sm">
-        This pushes a new message to <Name name={name} />, with the same payload, partition and headers.
+        This pushes a new message to <Name name={name} />, with the same payload, partition, priority and headers.
         It has a new id, no dedup id and no time to live, and is no member of a flow. A long job begins at its first step.{pauseNote(queue)}
       </Text>
       <Alert color="yellow" title="Every group gets the job" role="note">

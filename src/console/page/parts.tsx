@@ -11,7 +11,7 @@ import { count, duration, local, relative } from './format';
 import { to, useParams } from './routes';
 
 export const STATES: Record<State, { title: string; colour: string; meaning: string }> = {
-  ready: { title: 'Ready', colour: 'blue', meaning: 'These wait for a consumer. They are listed partition by partition, the oldest first.' },
+  ready: { title: 'Ready', colour: 'blue', meaning: 'These wait for a consumer. They need not run in the order of this list.' },
   leased: { title: 'Leased', colour: 'violet', meaning: 'Consumers hold these now.' },
   retrying: { title: 'Retrying', colour: 'orange', meaning: 'These have failed, and wait for their next attempt.' },
   delayed: { title: 'Delayed', colour: 'cyan', meaning: 'These were pushed or rescheduled for later.' },

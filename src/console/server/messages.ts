@@ -6,6 +6,7 @@ import { containing } from './containing';
 import type { Transaction } from './database';
 import { addDeaths } from './deaths';
 import type { Letter } from './deaths';
+import { hasHistory } from './past';
 import { Trouble } from './problem';
 import { eachMessage, markShared, withShared } from './shared';
 import { joined, paged, Sql, sql } from './sql';
@@ -29,6 +30,9 @@ export const masked = (error: Sql): Sql => sql`regexp_replace(${error}, '[0-9a-f
 export const unindented = (error: Sql): Sql => sql`ltrim(${error}, E' \\t\\r\\n')`;
 export const firstLine = (error: Sql): Sql => sql`split_part(${unindented(error)}, chr(10), 1)`;
 const REASON = masked(sql`last_error`);
+
+/** The column `priority` came with 4.0, as the history did. */
+const priorityIn = (tx: Transaction): Sql => (hasHistory(tx) ? sql`priority` : sql`NULL::int AS priority`);
 
 const all = (conditions: Sql[]): Sql => (conditions.length > 0 ? joined(conditions, '\n  AND ') : sql`true`);
 
@@ -81,10 +85,11 @@ export function matching(tx: Transaction, selection: Selection): Sql {
  * The places of dead letters ascend only within one group. This gives the letters of several groups places that begin with the time
  * of their death. A job that lies dead twice at one position gets the later time for both.
  */
-function byDeath({ qlog }: Transaction, filter: Filter): Sql {
+function byDeath(tx: Transaction, filter: Filter): Sql {
+  const { qlog } = tx;
   return sql`(
     SELECT coalesce(timestamptz_send(died_at), '') || place AS place, queue, message_id, consumer_group, partition, "position", state, attempt, pushed_at,
-      visible_at, last_error, payload, payload_bytes
+      visible_at, last_error, payload, payload_bytes, ${priorityIn(tx)}
     FROM ${qlog}.qlog_messages LEFT JOIN (
       SELECT consumer_group, message_id, "position", max(died_at) AS died_at FROM ${qlog}.qlog_dead_letters WHERE queue = ${filter.queue} GROUP BY 1, 2, 3) AS deaths
       USING (consumer_group, message_id, "position")) AS letters`;
@@ -112,10 +117,10 @@ async function listFrom(tx: Transaction, source: Sql, slice: Slice, mark = ''): 
 
   // The last message that is searched comes back in any case, because the next request begins there.
   const found = await tx.rows<MessageRow & Letter & { n: number; matches: boolean | null }>(sql`
-    SELECT n, matches, ${mark}::text || encode(place, 'hex') AS place, message_id, consumer_group, partition, "position", state, attempt, pushed_at, visible_at,
+    SELECT n, matches, ${mark}::text || encode(place, 'hex') AS place, message_id, consumer_group, partition, "position", state, attempt, pushed_at, visible_at, priority,
       left(last_error, 300) AS last_error, coalesce(left(payload::text, 300), '\\x' || encode(substr(payload_bytes, 1, 100), 'hex')) AS excerpt
     FROM (SELECT *, row_number() OVER () AS n, ${all(search)} AS matches FROM (
-      SELECT place, message_id, consumer_group, partition, "position", state, attempt, pushed_at, visible_at, last_error, payload, payload_bytes
+      SELECT place, message_id, consumer_group, partition, "position", state, attempt, pushed_at, visible_at, last_error, payload, payload_bytes, ${priorityIn(tx)}
       FROM ${source} WHERE ${all([...narrowing(slice), ...bounds])}
       ORDER BY place ${backwards ? sql`DESC` : sql``} LIMIT ${limit}) AS ordered) AS numbered
     WHERE matches OR n = ${limit} LIMIT ${PAGE_ROWS + 1}`);
@@ -166,7 +171,7 @@ async function columnsOf<Row extends object>(tx: Transaction, queue: string, id:
   if (unfinished) return unfinished;
   if (!await mayRead(tx, queue)) return undefined;
   return (await tx.rows<Row>(sql`
-    SELECT ${columns} FROM (SELECT *, NULL::timestamptz AS expires_at FROM ${tx.qlog}.queue_peek_message(${queue}::text, ${id}::uuid)) AS kept`))[0];
+    SELECT ${columns} FROM (SELECT *, NULL::timestamptz AS expires_at, NULL::int AS priority FROM ${tx.qlog}.queue_peek_message(${queue}::text, ${id}::uuid)) AS kept`))[0];
 }
 
 function content(format: Content['format'], start: Buffer | null, bytes: number): Content | null {
@@ -178,7 +183,7 @@ const PARTS = { payload: sql`coalesce(payload_bytes, convert_to(payload::text, '
 export async function message(tx: Transaction, queue: string, id: string, readsAll: boolean): Promise<Message | null> {
   type Stored = Record<'payload' | 'headers', Buffer | null> & Record<'payload_size' | 'headers_size', number> & { is_binary: boolean };
   const row = await columnsOf<Omit<Message, 'payload' | 'headers' | 'copies'> & Stored>(tx, queue, id, sql`
-    partition, "position", pushed_at, expires_at, dedup_id, payload_bytes IS NOT NULL AS is_binary,
+    partition, "position", ${priorityIn(tx)}, pushed_at, expires_at, dedup_id, payload_bytes IS NOT NULL AS is_binary,
     substr(${PARTS.payload}, 1, ${SHOWN_BYTES}) AS payload, length(${PARTS.payload}) AS payload_size,
     substr(${PARTS.headers}, 1, ${SHOWN_BYTES}) AS headers, length(${PARTS.headers}) AS headers_size`);
   if (!row) return null;

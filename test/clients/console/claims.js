@@ -4,7 +4,7 @@
 const assert = require('node:assert/strict');
 const { once } = require('node:events');
 const net = require('node:net');
-const { atEnd, becomes, button, comesToShow, confirm, connect, fill, go, link, open, panel, please, run, shows, sql, startConsole } = require('./support');
+const { atEnd, becomes, button, comesToShow, confirm, connect, fill, go, kill, link, open, panel, please, run, shows, sql, startConsole } = require('./support');
 
 const queue = 'jobs';
 const KEEP = '{"consumed_retention": "1 day"}';
@@ -75,6 +75,46 @@ run({
     const page = await open('search', { text: 'job' });
     await shows(rows(page, 'Search by payload'), /^deleted "job deleted" [^/]*\/ done "job done" [^/]*\/ expired "job expired" [^/]*$/);
     await picture(page, 'search');
+  },
+
+  async 'a job shows its priority, and keeps it when it is corrected or run again'({ act }) {
+    await sql(`SELECT queue_create('jobs', '${KEEP}'), queue_subscribe('jobs', 'audit')`);
+    const id = await sql(`SELECT queue_push('jobs', '1', headers => '{"qlog_priority": 7}')`);
+    await sql(`SELECT queue_push('jobs', '2', 'ann', headers => '{"qlog_priority": -3}'), queue_push('jobs', '3')`);
+    const page = await open('messages', { queue, group: 'audit' });
+    const listed = async () => (await rows(page, 'Messages').allInnerTexts()).map((text) => text.trim().split(/\s+/).slice(0, 4).join(' ')).sort();
+    await shows(panel(page, 'Messages').locator('thead'), /Group Priority Attempts/);
+    assert.deepEqual(await listed(), ['1 – audit 7', '2 ann audit -3', '3 – audit 0']);
+    await picture(page, 'priorities');
+
+    for (const group of ['', 'audit']) await kill(queue, 1, 'bad', group);
+    await go(page, 'messages', { queue, state: 'dead' });
+    await shows(rows(page, 'Messages'), /^1 bad \w+ 7 1 [^/]*\/ 1 bad \w+ 7 1 /);
+    await go(page, 'message', { queue, id });
+    await shows(panel(page, 'Details'), /Priority 7 /);
+
+    const priorityOf = (job) => sql('SELECT DISTINCT priority FROM qlog_messages WHERE message_id = $1', job.pushed);
+    const corrected = await act({ kind: 'correct', queue, id, payload: { format: 'json', text: '4' }, also: [] }, 2);
+    assert.equal(await priorityOf(corrected), '7');
+    for (const group of ['', 'audit']) assert.equal(await sql("SELECT payload FROM queue_pop('jobs', 1, $1, auto_ack => true)", group), '4');
+    assert.equal(await priorityOf(await act({ kind: 'run-again', queue, id: corrected.pushed }, 1)), '7');
+  },
+
+  async 'an extension of 3.0 has no priorities, and its messages are shown, searched and changed'() {
+    const old = await connect({ database: 'old' });
+    await old.query("SELECT queue_create('jobs'), queue_subscribe('jobs', 'audit')");
+    const { rows: [{ id }] } = await old.query("SELECT queue_push('jobs', '1') AS id, queue_push('jobs', '2', delay => '1 h')");
+    await old.query("SELECT queue_reject(lease_id, reason => 'bad') FROM queue_pop('jobs')");
+    const page = await open('message', { queue, id }, { at: await startConsole(['old']) });
+    await shows(panel(page, 'Details'), /Position 0 Pushed/);
+    await go(page, 'messages', { queue, state: 'dead' });
+    await shows(rows(page, 'Messages'), /^1 bad default 1 /);
+    await go(page, 'search', { text: '1' });
+    await shows(rows(page, 'Search by payload'), /^dead 1 jobs /);
+    await go(page, 'messages', { queue, state: 'delayed', group: 'audit' });
+    await shows(rows(page, 'Messages'), /^2 all groups /);
+    await button(page, 'Delete').click();
+    await confirm(page, 'Delete 1 message', /1 message was deleted/);
   },
 
   async 'a misspelt queue is named'() {

@@ -26,6 +26,8 @@ $node->safe_psql('deserted', q{
 	select from queue_pop('slow', auto_ack => true);
 	select queue_release(lease_id, delay => '1 day') from queue_pop('sleeping');
 	select queue_pause('paused', 'pop'), handler_set('handled', 'nothing')});
+$node->sql('create database old');
+$node->safe_psql('old', q{create extension qlog version '3.0'});
 $node->backup('base');
 $standby->init_from_backup($node, 'base', has_streaming => 1);
 $standby->start;
