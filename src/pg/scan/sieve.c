@@ -66,7 +66,10 @@ qlog_sieve_want_contained(QlogSieve *sieve, Jsonb *contained)
 	JsonbIteratorToken token;
 	JsonbValue	value;
 
-	/* In pgmq, a payload that jsonb cannot hold counts as a string, whose quotes are not stored. Only a scalar can match that. */
+	/*
+	 * In pgmq, a payload that jsonb cannot hold counts as a string, whose quotes are not stored.
+	 * Only a scalar can match that.
+	 */
 	if (JB_ROOT_IS_SCALAR(contained))
 		return;
 	while (list_length(sieve->needles) < NEEDLES_MAX && (token = JsonbIteratorNext(&iterator, &value, false)) != WJB_DONE)

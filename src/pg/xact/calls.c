@@ -18,7 +18,7 @@
 #include "core/delivery/purge.h"
 #include "core/state/walk.h"
 
-#define ENDED_SLICE (QC_WALK_SLICE / 4)	/* ending a call searches two trees */
+#define ENDED_SLICE (QC_WALK_SLICE / 4) /* ending a call searches two trees */
 
 /* An open call, and the number of its operation. */
 typedef struct OpenCall
@@ -91,7 +91,10 @@ qlog_call_unchanged(QcCall model)
 	if (last == nullptr || last->kind != model.kind || last->queue != model.queue || last->partition != model.partition)
 		return nullptr;
 
-	/* What others have changed has made an exemption, and what the transaction has changed is staged. */
+	/*
+	 * What others have changed has made an exemption, and what the transaction has changed is
+	 * staged.
+	 */
 	if (last->exemptions != 0 || last->has_overflowed || calls[ncalls - 1].op != qlog_stage.nops - 1 || qlog_stage.nfinishes > 0)
 		return nullptr;
 	return last;

@@ -23,7 +23,7 @@ sub scene
 	$node->lock_holds;
 	$node->sql(each_of($call, $times));
 	my @holds = grep { $_->{caller} =~ m{pg/(?:log|xact)/} } $node->lock_holds;
-	cmp_ok($holds[0]{steps}, '<', 5000, "$call: holds are short");
+	cmp_ok($holds[0]{steps}, '<', 5000, "$call: holds are short") or diag($holds[0]{caller});
 	diag("$call: $holds[0]{steps} steps, " . max(map { $_->{cpu_us} } @holds) . ' us') if $ENV{QLOG_HOLDS};
 	is($node->sql($query), $result, "$call: takes effect");
 	return;
