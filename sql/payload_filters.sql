@@ -26,7 +26,7 @@ DECLARE
 	sieved uuid[];
 	plain uuid[];
 BEGIN
-	EXECUTE query || condition INTO sieved USING queue;
+	EXECUTE query || '(' || condition || ')' INTO sieved USING queue;
 	EXECUTE query || '(' || condition || ') IS TRUE' INTO plain USING queue;
 	ASSERT sieved IS NOT DISTINCT FROM plain, condition;
 	RETURN coalesce(cardinality(plain), 0);
