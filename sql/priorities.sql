@@ -63,6 +63,84 @@ CALL anew('{"fair_partitions": true, "partition_concurrency": 10}');
 CALL push('c1@cy c2@cy c3@cy a1:1@ann a2:1@ann a3:1@ann b1:1@bob b2:1@bob b3:1@bob');
 CALL work(4);
 
+-- A job keeps its priority through a delay, a reschedule, a retry, a snooze and a redrive.
+CREATE PROCEDURE travel(key text) LANGUAGE plpgsql AS $$
+BEGIN
+	CALL anew('{"retry_delay": "0"}');
+	COMMIT;
+	CALL push('plain@bob');
+	CALL push('delayed:5' || key, '1 h');
+	COMMIT;
+	UPDATE qlog_messages SET visible_at = now() WHERE queue = 'ranked' AND state = 'delayed';
+	COMMIT;
+	PERFORM queue_nack(lease_id) FROM queue_pop('ranked');
+	COMMIT;
+	PERFORM queue_release(lease_id, delay => '1 h') FROM queue_pop('ranked');
+	COMMIT;
+	UPDATE qlog_messages SET visible_at = now() WHERE queue = 'ranked' AND payload::text = '"delayed"';
+	COMMIT;
+	PERFORM queue_reject(lease_id) FROM queue_pop('ranked');
+	COMMIT;
+	PERFORM queue_redrive('ranked');
+	COMMIT;
+	CALL push('revised:4' || key, '1 h');
+	UPDATE qlog_messages SET visible_at = now() WHERE queue = 'ranked' AND payload::text = '"revised"';
+END $$;
+CALL travel('');
+CALL work();
+CALL travel('@ann');
+CALL work();
+
+-- Each group obeys the priorities, also after a seek, and however many partitions it has yet to look at.
+CALL anew('{"consumed_retention": "1 h"}');
+SELECT count(queue_push('ranked', '"many"', n::text)) FROM generate_series(1, 200) n;
+CALL push('high:5 named:9@ann');
+SELECT queue_subscribe('ranked', 'audit', 'oldest');
+SELECT string_agg(payload #>> '{}', ' ') FROM queue_pop('ranked', 3, 'audit', auto_ack => true);
+SELECT queue_seek('ranked', 'audit', to_time => '-infinity');
+SELECT payload #>> '{}' FROM queue_pop('ranked', 1, 'audit', partition => '', auto_ack => true);
+SELECT string_agg(payload #>> '{}', ' ') FROM queue_pop('ranked', 2, 'audit', auto_ack => true);
+
+-- All priorities share the queue's limits, its pause and its dedup ids.
+CALL anew('{"concurrency_limit": 1}');
+CALL push('low:-1 high:1');
+SELECT queue_pause('ranked', 'pop');
+SELECT count(*) FROM queue_pop('ranked');
+SELECT queue_resume('ranked');
+SELECT string_agg(payload #>> '{}', ' ') FROM queue_pop('ranked', 2);
+SELECT count(*) FROM queue_pop('ranked');
+CALL anew('{"rate_limit": 1, "rate_period": "1 min", "max_bytes": "10kB"}');
+CALL push('low:-1 high:1');
+SELECT count(*) <= 1 FROM queue_pop('ranked', 2);
+SELECT count(queue_push('ranked', to_json(repeat(md5(n::text), 4)), headers => json_build_object('qlog_priority', n))) FROM generate_series(-100, 100) n;
+CALL anew();
+CALL push('plain');
+SELECT queue_push('ranked', '"first"', dedup_id => 'd', headers => '{"qlog_priority": -1}') AS first \gset
+SELECT queue_push('ranked', '"twin"', dedup_id => 'd') = :'first', queue_push('ranked', '"twin"', dedup_id => 'd', headers => '{"qlog_priority": 1}') = :'first';
+SELECT queue_push('ranked', '"raised"', dedup_id => 'd', headers => '{"qlog_priority": 9}', on_duplicate => 'replace') <> :'first';
+CALL work();
+
+-- The views show the jobs without a partition in one row, whatever their priorities.
+CALL anew();
+CALL push('low:-1 plain high1:5 high2:5 named:1@ann');
+SELECT partition, next_position - first_position, ready FROM qlog_stat_partitions WHERE queue = 'ranked' ORDER BY 1;
+SELECT runnable FROM qlog_stat_consumer_groups WHERE queue = 'ranked';
+SELECT queue_nack(lease_id, retry_after => '1 h') FROM queue_pop('ranked', max_partitions => 1);
+SELECT queue_nack(lease_id, retry_after => '1 h') FROM queue_pop('ranked', max_partitions => 1);
+SELECT count(*) FROM qlog_blocked_partitions WHERE queue = 'ranked';
+SELECT queue_pause('ranked', 'pop');
+SELECT partition, reason, messages FROM qlog_blocked_partitions WHERE queue = 'ranked' ORDER BY 1;
+SELECT queue_purge('ranked');
+
+-- The oldest job counts for the ages, even if it starves behind many urgent partitions.
+CALL anew();
+CALL push('starved:-1');
+SELECT clock_timestamp() AS between \gset
+SELECT count(queue_push('ranked', '0', n::text, headers => '{"qlog_priority": 1}')) FROM generate_series(1, 200) n;
+SELECT clock_timestamp() - :'between' AS age \gset
+SELECT behind >= :'age', oldest_unacked_age >= :'age' FROM qlog_stat_backlog JOIN qlog_stat_consumer_groups USING (queue, consumer_group) WHERE queue = 'ranked';
+SELECT hint FROM qlog_health(behind => '0 s') WHERE queue = 'ranked' AND finding = 'behind';
+
 -- A queue takes priorities in the transaction that creates it, also after a rollback to a savepoint.
 SELECT queue_drop('ranked', true);
 BEGIN;
@@ -90,4 +168,4 @@ CALL push('urgent:1');
 \echo :SQLSTATE
 
 SELECT queue_drop('ranked', true);
-DROP PROCEDURE anew, push, work;
+DROP PROCEDURE anew, push, work, travel;

@@ -12,6 +12,7 @@
 #include "core/checkpoint/rows.h"
 #include "core/checkpoint/snapshot.h"
 #include "core/dir/dir.h"
+#include "core/format/priority.h"
 
 /* Add a checkpoint's mark, its size and its rows by kind to the open output row. */
 static void
@@ -131,7 +132,7 @@ summary_print_queues(Dump *dump, const DumpRows *rows)
 		uint64_t	partitions = 0;
 
 		for (uint32_t k = 0; k < rows->npartitions; k++)
-			partitions += rows->partitions[k].queue == queue->id;
+			partitions += rows->partitions[k].queue == queue->id && !qc_is_band(rows->partitions[k].id);
 		dump_row_begin(row, "queue");
 		dump_row_u64(row, "id", queue->id);
 		dump_row_u64(row, "log", queue->log);

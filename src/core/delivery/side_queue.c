@@ -90,8 +90,10 @@ qc_side_aim(QcState *st, QcSideItem *item, uint64_t target)
 
 	assert(item->target == 0);
 	item->target = target;
-	if (side->side == QC_SIDE_DEAD && (queue->nnotes++ == 0 || target > queue->newest_noted))
-		queue->newest_noted = target;
+
+	/* The high id of a band would keep all partitions, although bands stay anyway. */
+	if (side->side == QC_SIDE_DEAD && (queue->nnotes++ == 0 || qc_base_id(target) > queue->newest_noted))
+		queue->newest_noted = qc_base_id(target);
 }
 
 bool

@@ -40,7 +40,7 @@ bool
 qc_raise_messages(QcState *st, QcPartition *partition, uint64_t first, uint64_t end, int8_t priority, bool credited)
 {
 	const QcRaise *newest = qc_raise_newest(st, partition);
-	bool		follows_plain = first > (newest != NULL ? newest->end : partition->start);
+	bool		follows_plain = first > (newest != NULL ? newest->end : 0);
 
 	qc_dirty_partition(st, partition);
 

@@ -20,6 +20,7 @@
 #include "core/delivery/purge.h"
 #include "core/delivery/rate.h"
 #include "core/delivery/volume.h"
+#include "core/state/band.h"
 #include "core/state/group_definition.h"
 #include "core/state/walk.h"
 
@@ -200,6 +201,7 @@ qlog_stat_overdue(uint64 id, const QlogStatGroup *row, bool any_message, QlogAge
 {
 	QcOverdue	walk = {.any_message = any_message};
 	int64		since = PG_INT64_MAX;
+	int64		outranked_since = PG_INT64_MAX;
 
 	/*
 	 * Walk over the group's partitions, a slice at a time, so that the state lock is held only
@@ -225,21 +227,21 @@ qlog_stat_overdue(uint64 id, const QlogStatGroup *row, bool any_message, QlogAge
 		/* The push time of the slice's oldest message must be read from the log, without the lock. */
 		pushed_at = qlog_ages_oldest(&ages);
 		since = Min(since, pushed_at);
-	}
 
-	/*
-	 * A message that is due for another delivery has waited since it fell due. That time is lost
-	 * (0) if it lies before the server's start, and then we count from the start.
-	 */
-	if (walk.has_due)
-	{
-		int64		due = walk.due;
+		/*
+		 * A message that is due for another delivery has waited since it fell due. That time is
+		 * lost (0) if it lies before the server's start, and then we count from the start.
+		 */
+		if (walk.has_due)
+		{
+			int64		due = qlog_told(walk.due != 0 ? walk.due : Max(qlog_shared->serves_since, qlog_unix_us(PgStartTime)));
 
-		if (due == 0)
-			due = Max(qlog_shared->serves_since, qlog_unix_us(PgStartTime));
-		since = Min(since, qlog_told(due));
+			since = Min(since, due);
+		}
+		if (!walk.has_ended_tiers)
+			outranked_since = since;
 	}
-	return (QlogStatOverdue) {since, walk.split, walk.behind_split, walk.awaits_token, walk.awaits_place};
+	return (QlogStatOverdue) {since, walk.split, walk.behind_split, walk.awaits_token, walk.awaits_place, since != PG_INT64_MAX && since == outranked_since};
 }
 
 uint32
@@ -339,16 +341,85 @@ stat_finish_block(uint64 id, const QlogStatGroup *only, QlogStatPartition *row)
 	}
 }
 
+/* Could a pop of the group `only` take from this partition now? The caller holds the state lock. */
+static bool
+stat_offers_messages(const QcQueue *queue, const QcPartition *partition, const QlogStatGroup *only)
+{
+	const QcGroup *group = only == NULL || partition == NULL ? NULL : qc_group_by_id(qlog_state, queue, only->id);
+	QcBacklog	backlog = {0};
+
+	if (group != NULL && group->state == QC_GROUP_LIVE)
+		qc_view_partition(qlog_state, group, partition, &backlog);
+	return backlog.ready > 0;
+}
+
+/* Add the figures of a band to those of its default partition. Of their obstacles, the one that ends first stands for all. */
+static void
+stat_add_band(QlogStatPartition *row, const QlogStatPartition *band)
+{
+	uint64		messages = row->block.messages + band->block.messages;
+
+	row->first += band->first;
+	row->next += band->next;
+	row->backlog.ready += band->backlog.ready;
+	row->backlog.blocked += band->backlog.blocked;
+	row->bytes += band->bytes;
+	row->last_push = Max(row->last_push, band->last_push);
+	if (band->blocked && !row->blocked)
+	{
+		row->blocked = true;
+		row->blocker = band->blocker;
+		row->blocked_since = band->blocked_since;
+	}
+	if (band->block.reason != QC_BLOCK_NONE &&
+		(row->block.reason == QC_BLOCK_NONE || (band->block.until != 0 && (row->block.until == 0 || band->block.until < row->block.until))))
+		row->block = band->block;
+	row->block.messages = messages;
+}
+
+/* Users know a default partition and its bands as one, so complete its row. Takes the state lock in shared mode for each band. */
+static void
+stat_add_bands(uint64 id, const QlogStatGroup *only, QlogStatPartition *row)
+{
+	QlogStatPartition copy = *row;
+	bool		delivers = false;
+
+	for (;;)
+	{
+		const QcQueue *queue;
+		const QcPartition *band = NULL;
+
+		CHECK_FOR_INTERRUPTS();
+		qlog_lock_state_shared();
+		if ((queue = qc_queue_by_id(qlog_state, id)) != NULL && queue->state != QC_QUEUE_DEAD)
+		{
+			delivers |= stat_offers_messages(queue, qc_resident_by_id(qlog_state, copy.id), only) && copy.block.reason == QC_BLOCK_NONE;
+			if ((band = qc_band_after(qlog_state, queue, copy.id)) != NULL)
+				stat_copy_partition(queue, band, only, &copy);
+		}
+		qlog_unlock_state();
+		if (band == NULL)
+			break;
+		stat_finish_block(id, only, &copy);
+		stat_add_band(row, &copy);
+	}
+	if (delivers)
+		row->block = (QcBlock) {.reason = QC_BLOCK_NONE};
+}
+
 uint32
 qlog_stat_copy_partitions(uint64 id, uint64 after, const QlogStatGroup *only, QlogStatName *name, QlogStatPartition *rows)
 {
 	const QcQueue *queue;
 	const QcPartition *partition = NULL;
+	uint64		base = 0;		/* of the queue's bands, if it has some */
 	uint32		n = 0;
 
 	qlog_lock_state_shared();
 	queue = qlog_stat_copy_name(id, name);
-	while (queue != NULL && n < QC_WALK_SLICE && (partition = stat_next_partition(queue, after, only)) != NULL)
+	if (queue != NULL && queue->nbands > 0)
+		base = queue->default_partition_id;
+	while (queue != NULL && n < QC_WALK_SLICE && (partition = stat_next_partition(queue, after, only)) != NULL && !qc_is_band(partition->id))
 	{
 		after = partition->id;
 		if (partition->side == QC_SIDE_NONE)
@@ -356,7 +427,11 @@ qlog_stat_copy_partitions(uint64 id, uint64 after, const QlogStatGroup *only, Ql
 	}
 	qlog_unlock_state();
 	for (uint32 i = 0; i < n; i++)
+	{
 		stat_finish_block(id, only, &rows[i]);
+		if (rows[i].id == base)
+			stat_add_bands(id, only, &rows[i]);
+	}
 	QLOG_STOP("between-partitions");
 	return n;
 }

@@ -66,6 +66,7 @@ typedef struct QlogStatOverdue
 	uint64		behind_split;
 	bool		awaits_token;
 	bool		awaits_place;
+	bool		is_outranked;	/* that message waits for others of a higher priority */
 } QlogStatOverdue;
 
 /* A partition's figures, copied under the state lock. `blocked` refers to an unsettled push. */

@@ -21,6 +21,7 @@
 
 #include "core/delivery/shortage.h"
 #include "core/delivery/standing.h"
+#include "core/state/band.h"
 #include "core/state/wait.h"
 
 /* Get the id of a group from the state, or return false. Takes the state lock, shared. */
@@ -402,7 +403,9 @@ group_make_cursors_by_name(const QlogQueue *queue, QlogName name, const QlogName
 		/* If it has gone to sleep, the pop rouses it and comes back. */
 		partition = qc_partition_by_name(qlog_state, QC_AT(qlog_state, QcQueue, group->queue), partition_name->text,
 										 partition_name->len);
-		if (partition == NULL || !qc_group_lacks(qlog_state, partition, group))
+		while (partition != NULL && !qc_group_lacks(qlog_state, partition, group))
+			partition = qc_band_next(qlog_state, partition);
+		if (partition == NULL)
 			return;
 	}
 	if (!room || !group_make_cursors(group, partition, QC_URGENCY_DELIVERS, searches))

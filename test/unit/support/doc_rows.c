@@ -25,7 +25,8 @@ const DocRow doc_rows[DOC_ROWS] = {
 	{"row delayed message", QC_ROW_SIDE_ITEM, 1, DOC_PLAIN},
 	{"row group with definition", QC_ROW_GROUP, 1, DOC_DEFINED},
 	{"row open entry with definition", QC_ROW_UNSETTLED, 1, DOC_DEFINED},
-	{"row cursor with exhausted flight", QC_ROW_CURSOR, 0, DOC_EXHAUSTED}
+	{"row cursor with exhausted flight", QC_ROW_CURSOR, 0, DOC_EXHAUSTED},
+	{"row partition with raises", QC_ROW_PARTITION, 3, DOC_RAISED}
 };
 
 /* A queue of everything: a group, a lease, a dead letter, a delayed message, an entry that is not settled. */
@@ -83,6 +84,17 @@ play_expiries(Machine *m)
 	}
 }
 
+/* The named partition gets a message with the priority 5, and then one with -1. */
+static void
+play_raises(Machine *m)
+{
+	machine_op_push(m, NAMED, 1, 1);
+	machine_op_push(m, NAMED, 1, 1);
+	m->ops[0].priority = 5;
+	m->ops[1].priority = -1;
+	machine_settle(m, machine_log(m, 0, false, NULL), true);
+}
+
 size_t
 doc_row(const DocRow *row, uint8_t out[SAMPLE_MAX])
 {
@@ -96,6 +108,8 @@ doc_row(const DocRow *row, uint8_t out[SAMPLE_MAX])
 		play_definitions(&m);
 	if (row->moment == DOC_EXHAUSTED)
 		play_expiries(&m);
+	if (row->moment == DOC_RAISED)
+		play_raises(&m);
 	rows_take(&m.rows, m.st);
 	for (size_t i = 0; i < m.rows.count && len == 0; i++)
 	{

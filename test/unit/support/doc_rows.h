@@ -9,14 +9,15 @@
 
 #include "sample.h"
 
-#define DOC_ROWS 13
+#define DOC_ROWS 14
 
 /* When an example is taken. */
 typedef enum DocMoment
 {
 	DOC_PLAIN,
 	DOC_DEFINED,				/* after the group has got definitions */
-	DOC_EXHAUSTED				/* after two messages have used up their attempts */
+	DOC_EXHAUSTED,				/* after two messages have used up their attempts */
+	DOC_RAISED					/* after pushes with priorities */
 } DocMoment;
 
 /* Name of the example's block, and its kind. */
