@@ -8,6 +8,7 @@
 #include "core/delivery/group.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/standing.h"
+#include "core/state/raise.h"
 #include "core/state/ready_map.h"
 #include "core/state/share.h"
 
@@ -228,6 +229,7 @@ check_group(Found *found, const QcQueue *queue, const QcGroup *group)
 		waiting += counts.waiting;
 		dormant += counts.dormant;
 	}
+	found->good = found->good && sim_check_ranks(found->server, group);
 	expect(found, "ready messages of a group", group->nready, ready);
 	expect(found, "messages that a pop finds", group->noffered, offered);
 	expect(found, "cursors that offer a retry", group->nretrying, retrying);
@@ -249,6 +251,11 @@ check_share(Found *found, const QcQueue *queue)
 		 partition = QC_AT(st, QcPartition, partition->of_queue.next))
 	{
 		held[QC_HOLDS_PARTITIONS] += qc_share_partition_bytes(partition->name_len);
+		for (const QcRaise *raise = qc_raise_newest(st, partition); raise != NULL; raise = QC_AT(st, QcRaise, raise->older))
+		{
+			held[QC_HOLDS_PARTITIONS] += QC_BYTES_RAISE;
+			found->n[QC_CLASS_RAISE]++;
+		}
 		for (QcRef ref = partition->items.head; ref != 0; ref = QC_AT(st, QcSideItem, ref)->of_side.next)
 			held[QC_HOLDS_SIDE_ITEMS] += qc_share_item_bytes(partition->side);
 		for (QcRef ref = partition->aborted.head; ref != 0; ref = QC_AT(st, QcAbortedRange, ref)->next)
@@ -281,12 +288,13 @@ check_queue(Found *found, QcQueue *queue)
 		n += QC_AT(st, QcPartition, ref)->side == QC_SIDE_NONE;
 	}
 	check_share(found, queue);
-	expect(found, "partitions of a queue", queue->npartitions, n);
+	expect(found, "partitions of a queue", queue->npartitions + queue->nbands, n);
 	expect(found, "dead letters of a queue", queue->dead, found->dead);
 
 	/* A dropped queue delivers nothing, so nobody counts there any more. */
 	if (queue->state == QC_QUEUE_DEAD)
 		return;
+	found->good = found->good && sim_check_missing_bands(found->server, queue);
 	expect(found, "visible messages of a queue", queue->visible, found->visible);
 	for (QcRef ref = queue->groups; ref != 0; ref = QC_AT(st, QcGroup, ref)->next)
 	{
@@ -387,7 +395,7 @@ bool
 sim_check(SimServer *server, bool idle)
 {
 	/* classes whose objects all hang on something that was walked through */
-	static const QcClass counted[] = {QC_CLASS_FLIGHT, QC_CLASS_PENDING, QC_CLASS_UNSETTLED_ITEM};
+	static const QcClass counted[] = {QC_CLASS_FLIGHT, QC_CLASS_PENDING, QC_CLASS_UNSETTLED_ITEM, QC_CLASS_RAISE};
 	Found		found = {.server = server, .st = server->st, .good = true};
 	QcState    *st = server->st;
 

@@ -54,7 +54,8 @@ put_copy(SimProc *p, const QcDelayed *delayed, uint64_t log, const SimSeen *seen
 	*op = (QcOp)
 	{
 		.kind = QC_OP_PUSH, .moved = true, .partition = delayed->target, .log = log, .count = 1,
-		.frames = bytes, .frames_len = frame.len, .hashes = hash, .dedup = m->dedup != 0
+		.frames = bytes, .frames_len = frame.len, .hashes = hash, .dedup = m->dedup != 0,
+		.priority = sim_raise(p->world, seen->txn, delayed->target)
 	};
 }
 

@@ -240,10 +240,9 @@ open_call(SimProc *p, const QcQueue *queue, uint64_t xid, SimChanging *changing)
 		changing->effect.create.start_at = changing->call->at;
 	changing->change.called = ++p->world->oracle->clock;
 	p->world->oracle->clock++;
-	for (uint32_t number = 0; number < p->world->config.partitions; number++)
+	for (uint32_t number = 0; number < SIM_PARTITIONS_MAX; number++)
 	{
-		QcStr		name = sim_partition_name(number);
-		const QcPartition *partition = qc_partition_by_name(st, queue, (const char *) name.bytes, name.len);
+		const QcPartition *partition = sim_partition_by_number(st, queue, number);
 
 		changing->change.was_busy[number] = partition != NULL && is_busy(st, partition);
 	}

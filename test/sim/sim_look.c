@@ -159,7 +159,7 @@ add_area(Look *look, const QcPartition *partition, uint64_t first, uint64_t end)
 	look->areas[look->nareas++] = (SimArea)
 	{
 		QC_AT(st, QcQueue, partition->queue)->id,
-		sim_name_number(qc_name_at(st, partition->name), partition->name_len), first, end
+		sim_partition_number(st, partition), first, end
 	};
 }
 
@@ -199,7 +199,7 @@ look_through(Look *look, QcPartition *partition)
 		if ((range != NULL && range->first <= position) || (position < partition->start && !in_flight))
 			continue;
 		seen = add_seen(look);
-		if (!look_at(look, partition, position, &hint, seen))
+		if (!look_at(look, partition, position, &hint, seen) || !sim_check_raise(look->server, partition, position, seen->txn))
 			return false;
 		for (uint32_t g = 0; g < SIM_GROUPS; g++)
 			show(look, partition, position, &standings[g], flights[g], &seen->shown[g]);

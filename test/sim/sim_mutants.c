@@ -103,6 +103,8 @@ static const Mutant mutants[] = {
 	{"a seek loses the definition of its group", QC_MUTANT_SEEK_UNDEFINES, {"life-groups"}},
 	{"a checkpoint forgets the definition of a group", QC_MUTANT_DEFINITION_UNSTORED, {"life-groups"}},
 	{"... on some server of a cluster", QC_MUTANT_DEFINITION_UNSTORED, {"cluster-sync"}},
+	{"a band that is yet to be created counts as removed", QC_MUTANT_BAND_REMOVED, {"life-priorities"}},
+	{"a checkpoint forgets the raises of a partition", QC_MUTANT_RAISES_UNSTORED, {"life-priorities"}},
 };
 
 /* Run a seed with this fault. */

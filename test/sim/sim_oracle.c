@@ -644,7 +644,7 @@ sim_oracle_popped(SimOracle *o, const SimSeen *seen, uint32_t n, uint64_t moment
 			return false;
 		m->uses[seen[i].group].spared |= m->purged != 0;
 		if (!seen[i].is_inherited && (i == 0 || seen[i].partition != seen[i - 1].partition) &&
-			(m->partition == 0 ? queue_of_message(o, m)->ordered : !queue_of_message(o, m)->concurrent) &&
+			(m->partition == 0 || m->partition >= SIM_FIRST_BAND ? queue_of_message(o, m)->ordered : !queue_of_message(o, m)->concurrent) &&
 			!judge_order(o, m, seen[i].group))
 			return false;
 		note_delivery(o, m, &seen[i], *lease, told);

@@ -45,7 +45,9 @@
 #define SIM_DELAY_LANE	(UINT32_MAX - 1)
 #define SIM_AUTO		UINT32_MAX	/* creator of a queue that a push has made on its way */
 #define SIM_GROUPS		3		/* of a queue, by number; 0 is the default one */
-#define SIM_PARTITIONS_MAX	4	/* of a queue, the default one included */
+#define SIM_FIRST_BAND	4		/* the number of a queue's first band. Its partitions, the default
+								 * one included, come before */
+#define SIM_PARTITIONS_MAX	6	/* with the bands */
 
 typedef enum SimFate
 {

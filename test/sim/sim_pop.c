@@ -36,7 +36,7 @@ sim_partition_name(uint32_t partition)
 {
 	static const char names[] = "p0p1p2p3";
 
-	assert(partition < SIM_PARTITIONS_MAX);
+	assert(partition < SIM_FIRST_BAND);
 	return (QcStr) {(const uint8_t *) names + 2 * (size_t) partition, partition == 0 ? 0 : 2};
 }
 
@@ -67,7 +67,7 @@ sim_place(QcState *st, QcPartition *partition, uint64_t position, uint32_t attem
 		.position = position, .attempt = attempt,
 		.number = partition->side == QC_SIDE_DEAD ? SIM_DEAD_LANE :
 		partition->side == QC_SIDE_DELAY ? SIM_DELAY_LANE :
-		sim_name_number(qc_name_at(st, partition->name), partition->name_len)
+		sim_partition_number(st, partition)
 	};
 	if (!qc_index_find(st, partition, position, hint, &place->location))
 		place->location.file = 0;
@@ -224,6 +224,7 @@ choose_runs(Pop *pop, QcState *st, QcRun *runs)
 	if (request.group == NULL)
 		return 0;
 	pop->group_id = request.group->id;
+	(void) sim_check_ranks(pop->client->p->server, request.group);
 	if (pop->partition != 0)
 	{
 		request.partition = qc_partition_by_id(st, pop->partition);

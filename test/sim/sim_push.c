@@ -153,7 +153,8 @@ sim_make_partition(SimWork *work, uint32_t name, QcPartitionCreate *create)
 		return false;
 	made = qc_queue_by_id(work->server->st, create->queue) != NULL &&
 		qc_queue_by_id(work->server->st, create->queue)->state == QC_QUEUE_LIVE;
-	create->partition = work->server->st->next_partition_id++;
+	if (!qc_is_band(create->partition))
+		create->partition = work->server->st->next_partition_id++;
 	if (made)
 	{
 		work->server->making[name] = true;
@@ -185,7 +186,7 @@ sim_find_partition(SimWork *work, uint32_t name, uint32_t partition, SimTarget *
 {
 	QcState    *st = work->server->st;
 	const QcQueue *queue = sim_find_queue(work, name);
-	QcPartitionCreate create = {.side = QC_SIDE_NONE, .name = sim_partition_name(partition)};
+	QcPartitionCreate create = {.side = QC_SIDE_NONE, .name = sim_partition_name(partition < SIM_FIRST_BAND ? partition : 0)};
 	const QcPartition *found;
 
 	if (queue == NULL || queue->state != QC_QUEUE_LIVE || queue->damaged)
@@ -197,8 +198,10 @@ sim_find_partition(SimWork *work, uint32_t name, uint32_t partition, SimTarget *
 	};
 	if (partition == 0)
 		return true;
-	found = qc_partition_by_name(st, queue, (const char *) create.name.bytes, create.name.len);
+	found = sim_partition_by_number(st, queue, partition);
 	create.queue = queue->id;
+	if (partition >= SIM_FIRST_BAND)
+		create.partition = sim_band_id(queue, partition);
 	if (found == NULL && !sim_make_partition(work, name, &create))
 		return false;
 	target->id = found != NULL ? found->id : create.partition;
@@ -226,6 +229,8 @@ choose_target(SimWork *work, SimTarget *target)
 	}
 	if (work->server->queues[name] == SIM_NONE && !sim_auto_create(work, name))
 		return false;
+	if (w->config.priorities && partition == 0 && !w->oracle->queues[work->server->queues[name]].ordered && sim_chance(w, 60))
+		partition = SIM_FIRST_BAND + (uint32_t) sim_below(w, SIM_PARTITIONS_MAX - SIM_FIRST_BAND);
 	return sim_find_partition(work, name, partition, target);
 }
 
@@ -286,7 +291,8 @@ sim_stage_push(SimWork *work, const SimTarget *target)
 	{
 		.kind = QC_OP_PUSH, .partition = target->id, .log = target->log, .count = count,
 		.frames = frames.buf, .frames_len = frames.len, .hashes = hashes,
-		.level = sim_chance(w, 50) ? 1 : 0, .dedup = target->dedup != 0, .moved = target->moved
+		.level = sim_chance(w, 50) ? 1 : 0, .dedup = target->dedup != 0, .moved = target->moved,
+		.priority = sim_raise(w, work->txn, target->id)
 	};
 	if (target->side == 0)
 		return;

@@ -144,7 +144,7 @@ static void
 tell(SimProc *p, const QcPartition *partition, uint64_t first, uint64_t end, uint64_t unread_to)
 {
 	QcState    *st = p->server->st;
-	uint32_t	number = sim_name_number(qc_name_at(st, partition->name), partition->name_len);
+	uint32_t	number = sim_partition_number(st, partition);
 
 	for (uint64_t at = qc_skip_aborted(st, partition, first); at < end;
 		 at = qc_skip_aborted(st, partition, at + 1))

@@ -170,6 +170,16 @@ reclaimed(SimConfig *c)
 	c->large = 0;
 }
 
+/* Pushes have priorities, among all that groups, limits and reclaim do. The oracle knows dedup ids only within one partition. */
+static void
+prioritized(SimConfig *c)
+{
+	reclaimed(c);
+	c->priorities = true;
+	c->limits = c->guards == 0;
+	c->dedup = 0;
+}
+
 /* All files stay, as nothing but them can make up for a checkpoint that is lost, or torn in a copy. */
 static void
 unreclaimed(SimConfig *c)
@@ -442,6 +452,7 @@ const SimScenario sim_scenarios[] = {
 	{"life-ordered", "... among commits that only the WAL makes durable", 8, ordered, run_life, 0},
 	{"life-reclaim", "... whose files go and are rewritten", 16, reclaimed, run_life, 0},
 	{"life-prune", "... whose merged indexes are pruned meanwhile", 8, pruned, run_prunes, 0},
+	{"life-priorities", "... whose pushes have priorities", 16, prioritized, run_life, 0},
 	{"life-retained", "... that removes what is done", 16, retained, run_life, 0},
 	{"life-snapshot", "... that loses its checkpoint and begins with a snapshot", 16, snapshots, run_life, 0},
 	{"life-dump", "... whose logs a dump replays up to its cut", 16, dumps, run_life, 0},

@@ -444,6 +444,15 @@ extern uint32_t sim_name_number(const char *name, uint16_t len);
 
 extern QcStr sim_group_name(uint32_t group);
 
+/* Bands, raises and ranks (sim_priority.c). The checks return false after a failure. */
+extern uint64_t sim_band_id(const QcQueue *queue, uint32_t number);
+extern uint32_t sim_partition_number(const QcState *st, const QcPartition *partition);
+extern QcPartition *sim_partition_by_number(QcState *st, const QcQueue *queue, uint32_t number);
+extern int8_t sim_raise(const SimWorld *w, uint32_t txn, uint64_t partition);
+extern bool sim_check_raise(SimServer *server, const QcPartition *partition, uint64_t position, uint32_t txn);
+extern bool sim_check_ranks(SimServer *server, const QcGroup *group);
+extern bool sim_check_missing_bands(SimServer *server, const QcQueue *queue);
+
 /* ---- sim_group.c ---- */
 
 /*

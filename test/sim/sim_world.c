@@ -69,7 +69,7 @@ choose_config(SimWorld *w)
 	c->redrive = ONE_OF(w, 0, 10, 40);
 	c->clients = ONE_OF(w, 1, 2, 3, 4, 6);
 	c->names = ONE_OF(w, 1, 2, 3, 5, SIM_NAMES_MAX);
-	c->partitions = ONE_OF(w, 1, 2, SIM_PARTITIONS_MAX);
+	c->partitions = ONE_OF(w, 1, 2, SIM_FIRST_BAND);
 	c->segment = ONE_OF(w, 4096, 8192, 16384, 65536, 262144);
 	c->ring = ONE_OF(w, 8192, 16384, 65536);
 	c->state = 2 * 1024 * 1024;

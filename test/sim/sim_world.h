@@ -59,6 +59,7 @@ typedef struct SimConfig
 	int64_t		timeout_us;		/* of reclaim, which is then watched; 0 = a day */
 	uint32_t	reclaim;		/* steps between two passes of reclaim, about; 0 = none */
 	uint32_t	snapshot;		/* steps between two snapshots, about; 0 = none are taken */
+	bool		priorities;		/* pushes have raises, or go to bands */
 	bool		all_travel;		/* a cluster begins without a local queue */
 	bool		no_deletes;		/* ... and deletes no message, so that all its records stay needed */
 	bool		dumps;			/* one dump follows another */
