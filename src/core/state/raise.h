@@ -14,6 +14,7 @@
 
 #include "core/state/state.h"
 
+/* The positions of a partition below `end` have at least this priority. */
 typedef struct QcRaise
 {
 	uint64_t	end;
