@@ -166,6 +166,25 @@ case 'delays, bulk enqueueing and mailers' => sub {
 		'2100-01-01 2101-01-01', 'delayed jobs wait in the server');
 };
 
+case 'the smaller priority goes first, and a retry keeps it' => sub {
+	$db->value(q{select queue_create('active_job.ranked', '{"concurrency_limit": 1}'), queue_pause('active_job.ranked', 'pop')});
+	job('a', q{
+		log = StringIO.new
+		ActiveJob::Base.logger, logger = Logger.new(log), ActiveJob::Base.logger
+		[1000, 1, nil, -500].each { Script.set(queue: 'ranked', priority: _1).perform_later("p#{_1}") }
+		queue_adapter.enqueue_all([-2, 0].map { |n| Script.new("p#{n}").tap { _1.priority, _1.queue_name = n, 'ranked' } })
+		ActiveJob::Base.logger = logger
+		note "warnings=#{log.string.scan('a priority beyond').size}"
+		Script.set(priority: 3).perform_later('b', %q{
+		  raise IOError if executions < 2
+		  note db.select_value("SELECT headers->>'qlog_priority' FROM qlog_messages WHERE message_id = '#{provider_job_id}'")})});
+	await("count(*) = 1 from notes where name ~ '^warnings'");
+	$db->value(q{select queue_resume('active_job.ranked')});
+	ends_with('-3 a b b p p-2 p-500 p0 p1 p1000 warnings=1', '');
+	is($db->value(q{select string_agg(name, ' ' order by xmin::text::bigint) from notes where name ~ '^p'}), 'p-500 p-2 p p0 p1 p1000', 'their order');
+	$db->value(q{select queue_drop('active_job.ranked')});
+};
+
 case 'jobs that fail' => sub {
 	job('a', 'raise IOError if executions < 2');
 	job('b', 'raise IOError');
