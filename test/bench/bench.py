@@ -32,6 +32,7 @@ import neighbours
 import outcomes
 import pages
 import pgmq_long
+import priorities
 import producers
 import retention
 import scaling
@@ -62,7 +63,8 @@ OPTIONAL = [scaling.case_report, costs.case_costs, holds.case_holds, neighbours.
             start.case_start_partitions, start.case_start_logs, crowds.case_crowds, workers.case_worker_memory,
             waiting.case_waiting, footprint.case_footprint, light_load.case_light_load, steady_shapes.case_million_keys, cold.case_cold_backlog,
             retention.case_retention, console.case_console, outcomes.case_job_status, outcomes.case_job_growth, outcomes.case_worker_expiry, gaps.case_gaps,
-            calls.case_calls_per_job, growth.case_growth, history.case_history_costs, history.case_history_searches]
+            calls.case_calls_per_job, growth.case_growth, history.case_history_costs, history.case_history_searches,
+            priorities.case_worker_priorities]
 CASES: dict[str, Callable[[], None]] = {case.__name__.removeprefix("case_"): case for case in DEFAULT + OPTIONAL}
 
 

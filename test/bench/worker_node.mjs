@@ -1,10 +1,10 @@
 // One worker for workers.py, with default options, until SIGTERM: worker_node.mjs SYSTEM JOB HANDLERS
-// In the place of a job, "install" and "fill COUNT" prepare a peer, and "latency COUNT" prints milliseconds as a JSON array.
+// In the place of a job, "install" and "fill COUNT [PRIORITIES]" prepare a peer. "latency COUNT" and "urgent COUNT" print milliseconds as a JSON array.
 // "fair types COUNT" and "ordered types COUNT" are for job_types.py.
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
 
-const [system, job, number] = process.argv.slice(2);
+const [system, job, number, priorities] = process.argv.slice(2);
 const INSERT = 'INSERT INTO done VALUES ($1)';
 const pool = new pg.Pool().on('error', () => {}).on('connect', (client) => client.on('error', () => {}));
 const redis = { connection: { path: process.env.REDIS_SOCKET } };
@@ -47,16 +47,23 @@ async function bullmq(handler, concurrency) {
   for (let n = 0; n < Number(number); n += rows.length) await queue.addBulk(rows.map(({ doc }) => ({ name: 'q0', data: doc, opts: { removeOnComplete: true } })));
 }
 
-// Its row commits with the job, as ours does. It fetches single jobs only twice a second, so it gets batches of two.
-async function boss() {
+async function startBoss() {
   const { PgBoss } = await import('pg-boss');
-  const queues = await new PgBoss({ host: process.env.PGHOST, max: 12 }).on('error', () => {}).start();
+  return new PgBoss({ host: process.env.PGHOST, max: 12 }).on('error', () => {}).start();
+}
+
+// Its row commits with the job, as ours does. It fetches single jobs only twice a second, so it gets batches of two.
+async function boss(handler, concurrency) {
+  const queues = await startBoss();
+  if (job === 'urgent') {
+    return queues.work('q0', { batchSize: 2, localConcurrency: concurrency / 2, burstWhenBatchFull: true }, (jobs) => Promise.all(jobs.map(({ data }) => handler(data))));
+  }
   if (job !== 'fill') {
     const insert = (jobs, db) => db.executeSql('INSERT INTO done SELECT unnest($1::int[])', [jobs.map(({ data }) => data.tenant)]);
     await queues.work('q0', { transactional: true, batchSize: 2, localConcurrency: 10, burstWhenBatchFull: true }, insert);
     return new Promise(() => {});
   }
-  const { rows } = await pool.query('SELECT doc::json AS data FROM pool LIMIT 1000');
+  const { rows } = await pool.query('SELECT doc::json AS data, n % $1 AS priority FROM pool LIMIT 1000', [Number(priorities) || 1]);
   await queues.createQueue('q0');
   for (let n = 0; n < Number(number); n += rows.length) await queues.insert('q0', rows);
 }
@@ -83,5 +90,26 @@ async function latency() {
   await new Promise((resolve) => process.stdout.write(JSON.stringify(times), resolve));
 }
 
-await (job === 'latency' ? latency() : serve((system === 'qlog' ? ourJobs : peerJobs)[job], Number(number)));
+// The handlers are busy with a backlog. In graphile-worker, the smaller priority goes first.
+async function urgent() {
+  const producer = system === 'pg-boss' ? await startBoss() : await new pg.Client().connect();
+  const sql = system === 'qlog' ? "SELECT queue_push('q0', $1, priority => 5)" : "SELECT graphile_worker.add_job('q0', $1, priority => -5)";
+  const push = (payload) => (system === 'pg-boss' ? producer.send('q0', payload, { priority: 5 }) : producer.query(sql, [payload]));
+  const times = [];
+  let started;
+
+  serve((given) => ((system === 'qlog' ? given.payload : given).urgent ? started(performance.now()) : sleep(20)), 24);
+  await sleep(1000);
+  for (let n = -2; n < Number(number); n++) { // The first two warm up.
+    const handled = new Promise((resolve) => { started = resolve; });
+    const began = performance.now();
+    await push({ urgent: true });
+    const time = await handled - began;
+    if (n >= 0) times.push(time);
+    await sleep(50 + 7 * n);
+  }
+  await new Promise((resolve) => process.stdout.write(JSON.stringify(times), resolve));
+}
+
+await ({ latency, urgent }[job]?.() ?? serve((system === 'qlog' ? ourJobs : peerJobs)[job], Number(number)));
 process.exit();

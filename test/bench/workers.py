@@ -40,18 +40,21 @@ def worker(system: str, job: str, handlers: int) -> Iterator["subprocess.Popen[b
 
 
 @contextmanager
-def qlog_backlog(system: str, size: int, keys: int = 0) -> Iterator[Callable[[], int]]:
-    """Like those below, load `size` jobs, and yield a function that counts those that are left."""
-    with QLOG.fresh(size, keys=keys):
+def qlog_backlog(system: str, size: int, keys: int = 0, priorities: int = 0) -> Iterator[Callable[[], int]]:
+    """Like those below, load `size` jobs, and yield a function that counts those that are left. So many `priorities` take turns."""
+    with QLOG.fresh(0 if priorities else size, keys=keys):
+        for first in range(0, size if priorities else 0, POOL):
+            psql(f"SELECT count(queue_push('q0', doc, priority => n % {priorities})) FROM pool WHERE n < {size - first}")
         yield QLOG.backlog
 
 
 @contextmanager
-def graphile_backlog(system: str, size: int, keys: int = 0) -> Iterator[Callable[[], int]]:
+def graphile_backlog(system: str, size: int, keys: int = 0, priorities: int = 0) -> Iterator[Callable[[], int]]:
+    priority = f"i % {priorities}" if priorities else "NULL"
     key = f"'k' || i % {keys}" if keys else "NULL"
     subprocess.run(command(system, "install"), check=True)
     psql(f"""SELECT count(*) FROM graphile_worker.add_jobs(ARRAY(
-                 SELECT ('q0', doc::json, {key}, NULL, NULL, NULL, NULL, NULL)::graphile_worker.job_spec
+                 SELECT ('q0', doc::json, {key}, NULL, NULL, NULL, {priority}, NULL)::graphile_worker.job_spec
                  FROM generate_series(1, {size}) i JOIN pool ON n = i % {POOL}));
              VACUUM ANALYZE; CHECKPOINT""")
     yield lambda: int(psql("SELECT count(*) FROM graphile_worker._private_jobs"))
@@ -59,9 +62,9 @@ def graphile_backlog(system: str, size: int, keys: int = 0) -> Iterator[Callable
 
 
 @contextmanager
-def boss_backlog(system: str, size: int) -> Iterator[Callable[[], int]]:
+def boss_backlog(system: str, size: int, priorities: int = 0) -> Iterator[Callable[[], int]]:
     """A job's row commits with its end, and the rows are cheaper to count."""
-    subprocess.run(command(system, "fill", size), check=True)
+    subprocess.run(command(system, "fill", size, priorities), check=True)
     psql("TRUNCATE done; VACUUM ANALYZE; CHECKPOINT")
     yield lambda: size - int(psql("SELECT count(*) FROM done"))
     psql("DROP SCHEMA pgboss CASCADE")
