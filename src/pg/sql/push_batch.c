@@ -33,7 +33,7 @@ enum
 	ARG_DEDUP_IDS,
 	ARG_HEADERS,
 	ARG_TIMES,					/* deliver_at, delay, ttl */
-	ARG_ON_DUPLICATE = ARG_TIMES + QLOG_TIME_COUNT,	/* of the longer declarations */
+	ARG_ON_DUPLICATE = ARG_TIMES + QLOG_TIME_COUNT, /* of the longer declarations */
 	ARG_PRIORITY
 };
 

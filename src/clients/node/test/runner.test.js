@@ -75,6 +75,7 @@ runTests({
       payload: { a: 'é' },
       payload_bytes: null,
       headers: { h: 1 },
+      priority: 0,
       dedup_id: 'd',
     });
     assert(pushed_at >= before && /^\d+$/.test(lease_id));
