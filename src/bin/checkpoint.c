@@ -21,7 +21,7 @@
 #include "core/checkpoint/rows.h"
 #include "core/checkpoint/snapshot.h"
 #include "core/dir/site.h"
-#include "store/store.h"
+#include "store/deltas.h"
 
 #define MAP_MAX (UINT64_C(1) << 40)
 
@@ -144,6 +144,9 @@ dump_rows_store(Dump *dump, DumpRows *rows, QcError *err)
 	if (status != QC_OK)
 		return status;
 	status = qs_read(store, checkpoint_count_row, rows, err);
+	if (status == QC_OK)
+		status = qs_deltas_load(store, err);
+	rows->deltas = qs_unfolded(store);
 	qs_close(store);
 	return status;
 }

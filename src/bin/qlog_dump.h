@@ -113,6 +113,7 @@ typedef struct DumpRows
 	uint64_t	seq;			/* the mark */
 	uint64_t	rows;
 	uint64_t	bytes;
+	uint32_t	deltas;			/* of the store, which the rows include */
 	uint64_t	kinds[26];		/* rows by the letter of their key */
 	DumpQueue  *queues;
 	uint32_t	nqueues;

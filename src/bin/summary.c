@@ -39,6 +39,8 @@ summary_print_row_counts(DumpRow *row, const DumpRows *rows)
 	dump_row_u64(row, "bytes", rows->bytes);
 	for (size_t i = 0; i < sizeof(kinds) / sizeof(kinds[0]); i++)
 		dump_row_u64(row, kinds[i].name, rows->kinds[kinds[i].kind - 'A']);
+	if (rows->deltas > 0)
+		dump_row_u64(row, "deltas", rows->deltas);
 }
 
 /*

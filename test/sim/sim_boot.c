@@ -230,15 +230,6 @@ sim_stranger(SimProc *p, bool wait)
 	sim_oracle_committed(w->oracle, txn, wait, false);
 }
 
-static QcStatus
-load_row(void *context, const uint8_t *key, size_t key_len, const uint8_t *value, size_t value_len,
-		 QcError *err)
-{
-	SimServer  *server = context;
-
-	return qc_rows_load(server->st, key, key_len, value, value_len, err);
-}
-
 /* A copied store may be torn: begin without one. */
 static QcStatus
 put_store_aside(SimProc *p)
@@ -250,12 +241,9 @@ put_store_aside(SimProc *p)
 }
 
 static QcStatus
-read_store(SimServer *server)
+open_store(SimProc *p)
 {
-	SimProc    *p = &server->procs[SIM_BOOT_PROC];
-	QcStatus	status = qs_read(server->store, load_row, server, &p->err);
-
-	return status == QC_OK ? qc_rows_loaded(server->st, p->world->now, p->world->monotonic, &p->err) : status;
+	return sim_store_open(p->world->disk, SIM_STORE_NAME, UINT32_MAX, true, false, &p->server->store, &p->err);
 }
 
 /* A snapshot becomes the store before its rows are loaded; between the two steps there is a store without a mark. */
@@ -266,9 +254,13 @@ load_snapshot(SimServer *server)
 	QcStatus	status = put_store_aside(p);
 
 	sim_server_clear(server);
+	qs_close(server->store);
+	server->store = NULL;
+	if (status == QC_OK)
+		status = open_store(p);
 	if (status == QC_OK)
 		status = sim_snapshot_load(p);
-	return status == QC_OK ? read_store(server) : status;
+	return status == QC_OK ? sim_load_rows(p) : status;
 }
 
 static QcStatus
@@ -281,9 +273,9 @@ load_store(SimServer *server)
 
 	if (sim_disk_swapped(w->disk, SIM_STORE_NAME, &len) == NULL && !sim_disk_step(p))
 		return QC_IO;
-	status = sim_store_open(w->disk, SIM_STORE_NAME, UINT32_MAX, true, false, &server->store, &p->err);
+	status = open_store(p);
 	if (status == QC_OK)
-		status = read_store(server);
+		status = sim_load_rows(p);
 	if (status == QC_OK && !(server->identity.copied && w->from_backup) && sim_snapshot_needed(p))
 		status = load_snapshot(server);
 	if (status == QC_IO && p->err.sys_errno == SIM_CRASHED)

@@ -13,6 +13,7 @@
 #include "core/checkpoint/rows.h"
 #include "core/dir/following.h"
 #include "in_one_go.h"
+#include "store/deltas.h"
 
 #define STORE		"store"
 #define SECOND		"second"	/* the store of diverted checkpoints; empty if there is none */
@@ -458,7 +459,10 @@ node_checkpoint(Node *node)
 		wal_barrier(node, mark.seq, true);
 	if (node->in_backup && !node_is_diverted(node) && !node_ok(node, node_switch_store(node, STORE, SECOND), "copy its store"))
 		return;
-	if (node_ok(node, qs_apply(node->m.store, bytes, batch.len, &node->err), "store a checkpoint"))
+	status = qs_append(node->m.store, bytes, batch.len, QC_ROW_REASON, &node->err);
+	if (status == QC_OK && mark.seq % 2 == 0)
+		status = qs_fold_slice(node->m.store, 1 + (uint32_t) (mark.seq % 50), &node->err);
+	if (node_ok(node, status, "store a checkpoint"))
 		qc_rows_stored(node->m.st, &mark);
 	if (node->m.open && mark.seq <= node->m.barrier_seq)
 		node_witness_logs(node, mark.seq > node->m.confirmed_seq ? mark.seq : node->m.confirmed_seq);

@@ -103,9 +103,10 @@ static ReasonText
 reason_read(Node *node, const QcFlight *flight)
 {
 	ReasonText	text = {.key = qc_flight_reason(node->m.st, flight)};
+	uint8_t		kind = QC_ROW_REASON;
 
 	if (text.key != 0 && (text.len = qc_reason_text(node->m.st, text.key, text.bytes)) == 0)
-		(void) node_ok(node, qs_read(node->m.store, reason_visit_row, &text, &node->err), "read a reason");
+		(void) node_ok(node, qs_read_prefix(node->m.store, &kind, 1, reason_visit_row, &text, &node->err), "read a reason");
 	return text;
 }
 

@@ -46,6 +46,8 @@ static const Mutant mutants[] = {
 	{"files go before the checkpoint is stored", QC_MUTANT_RECLAIM_EARLY, {"life-reclaim", "life-groups"}},
 	{"messages in flight are removed", QC_MUTANT_RETAIN_HELD, {"life-retained"}},
 	{"the start is not stored", QC_MUTANT_RETAIN_LOST, {"life-retained"}},
+	{"the oldest delta counts as folded", QC_MUTANT_UNFOLDED_TOO_LOW, {"life-sleep"}},
+	{"a start overlooks the cursors in a delta", QC_MUTANT_BEGINS_UNFOLDED, {"life-sleep"}},
 	{"a rewritten file is not synced", QC_MUTANT_COPY_UNSYNCED, {"life-reclaim", "life-snapshot"}},
 	{"a pruned index leaves out a file", QC_MUTANT_PRUNE_SKIPS_FILE, {"life-prune"}},
 	{"a snapshot does not hold the floor", QC_MUTANT_SNAPSHOT_UNHELD, {"life-snapshot"}},

@@ -97,6 +97,16 @@ limited(SimConfig *c)
 	c->limits = 1;
 }
 
+/* Checkpoints and folds come often, and few messages are in flight, so that many partitions can sleep. */
+static void
+sleepy(SimConfig *c)
+{
+	groups(c);
+	c->groups = 10;
+	c->checkpoint = 15;
+	c->sleeps = true;
+}
+
 /* The state memory is so small that a few dozen waiting messages make it grow. */
 static void
 growing(SimConfig *c)
@@ -449,6 +459,7 @@ const SimScenario sim_scenarios[] = {
 	{"life-shared", "... that come and go in shared logs", 12, shared, run_life, 0},
 	{"life-groups", "... with consumer groups that begin, end, pause, get limits and are sought, and purges", 16, groups, run_life, 0},
 	{"life-limits", "... and with limits of concurrency and rate", 8, limited, run_life, 0},
+	{"life-sleep", "... and with partitions that sleep once their deltas are folded", 8, sleepy, run_life, 0},
 	{"life-ordered", "... among commits that only the WAL makes durable", 8, ordered, run_life, 0},
 	{"life-reclaim", "... whose files go and are rewritten", 16, reclaimed, run_life, 0},
 	{"life-prune", "... whose merged indexes are pruned meanwhile", 8, pruned, run_prunes, 0},

@@ -11,6 +11,7 @@
  *	 sim_commit.c	credits, room, flushes, entries, the two commit protocols
  *	 sim_guard.c	guards and PostgreSQL's checkpoints
  *	 sim_upkeep.c	qlog's checkpointer
+ *	 sim_deltas.c	the deltas of its checkpoint, and sleeping partitions
  *	 sim_retain.c	retention
  *	 sim_reclaim.c	reclaim, and how readers get along with it
  *	 sim_index.c	merged indexes, and their pruning
@@ -30,6 +31,7 @@
 #define SIM_SERVER_H
 
 #include "core/apply/apply.h"
+#include "core/checkpoint/evict.h"
 #include "core/checkpoint/rows.h"
 #include "core/checkpoint/snapshot.h"
 #include "core/commit/plan.h"
@@ -132,6 +134,7 @@ struct SimServer
 	QcLapses   *lapses;			/* NULL until a lease expires */
 	QcRing	   *ring;
 	QsStore    *store;
+	QcSleepHost sleep_host;
 	bool		store_full;		/* pushes are refused */
 	SimProc		procs[SIM_PROCS];
 	uint32_t	nprocs;
@@ -299,6 +302,17 @@ extern void sim_upkeep_main(SimProc *p);
 /* Send the first message that has come back too often to the dead letters; false = there is none that can go now. */
 extern bool sim_move_dying(SimProc *p);
 extern void sim_checkpoint(SimProc *p);
+
+/* ---- sim_deltas.c ---- */
+
+/* Load the store into the empty state. */
+extern QcStatus sim_load_rows(SimProc *p);
+
+/* Write the server's batch to the store, mostly as a delta. */
+extern QcStatus sim_store_batch(SimProc *p);
+
+/* Write a slice of a fold, if there is a delta. */
+extern void sim_fold(SimProc *p);
 
 /* ---- sim_snapshot.c ---- */
 

@@ -109,22 +109,11 @@ remove_logs(SimProc *p)
 static QcStatus
 put_batch(SimProc *p)
 {
-	SimServer  *server = p->server;
-	SimBatch   *batch = &server->batch;
-	QcStatus	status;
+	const SimBatch *batch = &p->server->batch;
 
 	sim_wal_flush_to(p, batch->mark.commit_lsn);
 	sim_flush(p, batch->mark.seq);
-	if (!sim_disk_step(p))
-		return QC_IO;
-	status = qs_apply(server->store, batch->bytes, batch->len, &p->err);
-	if (status == QC_IO && p->err.sys_errno == SIM_CRASHED)
-		(void) sim_disk_stepped(p, SIM_CRASHED);
-	if (status != QC_OK)
-		return status;
-	batch->len = 0;
-	qc_rows_stored(server->st, &batch->mark);
-	return QC_OK;
+	return sim_store_batch(p);
 }
 
 void
@@ -270,6 +259,8 @@ sim_upkeep_main(SimProc *p)
 		sim_arena_reset(&p->arena);
 		if (sim_below(w, w->config.checkpoint) == 0)
 			sim_checkpoint(p);
+		if (sim_below(w, w->config.checkpoint) == 0)
+			sim_fold(p);
 		if (w->config.snapshot > 0 && sim_below(w, server->snapshot_wish ? 10 : w->config.snapshot) == 0)
 			sim_snapshot(p);
 		if (sim_below(w, 10) == 0)
@@ -282,7 +273,9 @@ sim_upkeep_main(SimProc *p)
 			sim_retain(p);
 		if (sim_below(w, 20) == 0)
 		{
-			(void) qc_queue_sweep(server->st, SWEEP_ROWS);
+			/* As in the server, the decision on a drop is logged before its queue is freed (C10). */
+			if (server->st->ndecided == 0)
+				(void) qc_queue_sweep(server->st, SWEEP_ROWS);
 			(void) qc_group_sweep(server->st, SWEEP_ROWS);
 		}
 		if (sim_below(w, 200) == 0)

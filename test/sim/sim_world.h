@@ -63,6 +63,7 @@ typedef struct SimConfig
 	bool		all_travel;		/* a cluster begins without a local queue */
 	bool		no_deletes;		/* ... and deletes no message, so that all its records stay needed */
 	bool		dumps;			/* one dump follows another */
+	bool		sleeps;			/* partitions sleep for a moment after each write to the store */
 	bool		prunes;			/* merged indexes are built and pruned */
 	uint32_t	lost;			/* per cent of starts before which the checkpoint is lost */
 	uint32_t	spoil;			/* ... a file of dedup ids is damaged */

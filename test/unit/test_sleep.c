@@ -232,6 +232,40 @@ test_who_sleeps(void)
 	machine_end(&sleepy);
 }
 
+/* A partition stays awake while its rows are in a delta. A process that lacks memory then brings about a checkpoint that folds. */
+static void
+test_unfolded_rows_keep_it_awake(void)
+{
+	uint8_t		bytes[4096];
+	QcWriter	batch;
+	QcRowsMark	mark;
+	QcRoom		room = {0};
+
+	begin(&sleepy);
+	for (uint32_t deltas = 1; deltas <= 3; deltas++)
+	{
+		machine_push(&sleepy, 1, ID(deltas), 1);
+		qc_evict_note_unfolded(sleepy.st, deltas);
+		checkpoint();
+	}
+	CHECK_U64(sleepy.st->sleep.count, 0);
+	qc_evict_note_unfolded(sleepy.st, 2);
+	qc_evict_ahead(sleepy.st);
+	CHECK_U64(sleepy.st->sleep.count, KEYS - 2);
+	CHECK(!qc_partition_sleeps(sleepy.st, ID(2)) && !qc_partition_sleeps(sleepy.st, ID(3)));
+
+	qc_writer_init(&batch, bytes, sizeof(bytes));
+	CHECK_U64(qc_rows_dump(sleepy.st, &batch, &mark, &sleepy.err), QC_END);
+	(void) qc_evict_for_room(sleepy.st, &room);
+	CHECK(qc_rows_dump(sleepy.st, &batch, &mark, &sleepy.err) == QC_OK && mark.folds);
+	qc_rows_stored(sleepy.st, &mark);
+	qc_evict_note_unfolded(sleepy.st, 0);
+	qc_evict_ahead(sleepy.st);
+	CHECK_U64(sleepy.st->sleep.count, KEYS);
+	CHECK(!sleepy.st->sleep.awaits_fold);
+	machine_end(&sleepy);
+}
+
 /* A lock lets its partition sleep. But a pop that has stopped at it would rouse it again and again. */
 static void
 test_a_locked_partition_sleeps(void)
@@ -318,6 +352,7 @@ main(void)
 {
 	UNIT_RUN(test_random_work);
 	UNIT_RUN(test_who_sleeps);
+	UNIT_RUN(test_unfolded_rows_keep_it_awake);
 	UNIT_RUN(test_a_locked_partition_sleeps);
 	UNIT_RUN(test_rows_of_a_name);
 	UNIT_RUN(test_letters_of_a_dropped_group);

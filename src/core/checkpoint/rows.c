@@ -384,6 +384,7 @@ qc_rows_stage(QcState *st, QcWriter *batch)
 	if (status != QC_END)
 		return false;
 	st->copies_stored = ++st->copies;
+	st->sleep.unfolded = 0;
 	st->sleep.idle_laps = 0;
 	return true;
 }
@@ -423,7 +424,8 @@ qc_rows_dump(QcState *st, QcWriter *batch, QcRowsMark *mark, QcError *err)
 	qc_assert_exclusive(st);
 	mark->seq = st->seq;
 	mark->commit_lsn = st->commit_lsn;
-	if (st->ndirty == 0 && st->seq == st->checkpoint_seq && begin == 0 && !st->pass.staged)
+	mark->folds = st->sleep.awaits_fold;
+	if (st->ndirty == 0 && st->seq == st->checkpoint_seq && begin == 0 && !st->pass.staged && !(mark->folds && st->sleep.unfolded > 0))
 		return QC_END;
 	rows_abandon_pass(st);
 	rows_list_fleeting(st);
@@ -442,6 +444,7 @@ qc_rows_dump(QcState *st, QcWriter *batch, QcRowsMark *mark, QcError *err)
 		rows_clear_list(st, row_classes[i]);
 	assert(st->ndirty == 0);
 	st->pass.begun = st->pass.staged = 0;
+	st->sleep.awaits_fold = false;
 	mark->copy = ++st->copies;
 	return QC_OK;
 }

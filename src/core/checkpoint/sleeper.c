@@ -9,6 +9,7 @@
 #include <inttypes.h>
 
 #include "core/apply/catalog.h"
+#include "core/base/mutant.h"
 #include "core/checkpoint/rows.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
@@ -189,6 +190,30 @@ qc_sleeper_install(QcState *st, uint64_t id, QcReader rows, QcUrgency urgency, Q
 
 /* ---- the start ---- */
 
+void
+qc_sleeper_expect_deltas(QcState *st, uint32_t unfolded)
+{
+	st->copies = st->copies_stored = st->sleep.unfolded = unfolded;
+}
+
+static bool
+sleeper_kind_is_unfolded(const QcSleepHost *host, uint8_t kind, uint64_t id)
+{
+	uint8_t		prefix[9] = {kind};
+
+	qc_store_u64(prefix + 1, __builtin_bswap64(id));
+	return host->is_unfolded(host->context, prefix, sizeof(prefix));
+}
+
+/* If a delta changes the rows of a loaded partition, count it as dumped for the newest one. It then stays awake until the fold. */
+static void
+sleeper_note_unfolded(QcState *st, QcPartition *partition)
+{
+	if (sleeper_kind_is_unfolded(st->sleep.host, QC_ROW_PARTITION, partition->id) ||
+		(sleeper_kind_is_unfolded(st->sleep.host, QC_ROW_CURSOR, partition->id) && !QC_MUTATED(QC_MUTANT_BEGINS_UNFOLDED)))
+		partition->dirty.copy = (uint32_t) st->copies_stored;
+}
+
 /*
  * If a named partition is plain, load its cursors ahead of their turn, count its messages and evict it.
  * Returns QC_END, without a change, if it is not.
@@ -265,6 +290,10 @@ qc_sleeper_load(void *state, const uint8_t *key, size_t key_len, const uint8_t *
 		return status;
 	status = qc_rows_load_unlinked(st, &partition, key, key_len, value, value_len, err);
 	st->sleep.loading = QC_REF(st, partition);
+
+	/* A partition without a name row is dumped again before it can sleep. */
+	if (status == QC_OK && st->sleep.unfolded > 0 && partition != NULL && (partition->flags & QC_PARTITION_NAMED))
+		sleeper_note_unfolded(st, partition);
 	return status;
 }
 

@@ -37,7 +37,7 @@
 #include "core/dir/stash_segments.h"
 #include "core/dir/text_file.h"
 
-#include "store/store.h"
+#include "store/deltas.h"
 
 /* Arguments of qlog_adopt. */
 enum
@@ -212,6 +212,12 @@ upgrade_read_rows(void *store, const uint8_t *prefix, size_t len, QcRowVisitor v
 	return qs_read_prefix(store, prefix, len, visit, arg, err);
 }
 
+static bool
+upgrade_is_unfolded(void *store, const uint8_t *prefix, size_t len)
+{
+	return qs_is_unfolded(store, prefix, len);
+}
+
 /* Load the checkpoint into private memory. A refused start does not have the store open. */
 static QcState *
 upgrade_load_checkpoint(void)
@@ -231,10 +237,13 @@ upgrade_load_checkpoint(void)
 	status = qs_open(path, (uint64) qlog_checkpoint_max_size * 1024 * 1024, false, true, &store, &err);
 	if (status == QC_OK)
 	{
-		QcSleepHost host = {.context = store, .read = upgrade_read_rows};
+		QcSleepHost host = {.context = store, .read = upgrade_read_rows, .is_unfolded = upgrade_is_unfolded};
 
 		st->sleep.host = &host;
-		status = qs_read(store, qc_sleeper_load, st, &err);
+		status = qs_deltas_load(store, &err);
+		qc_sleeper_expect_deltas(st, qs_unfolded(store));
+		if (status == QC_OK)
+			status = qs_read(store, qc_sleeper_load, st, &err);
 		if (status == QC_OK)
 			status = qc_sleeper_loaded(st, qlog_now(), qlog_monotonic(), &err);
 		st->sleep.host = NULL;

@@ -22,6 +22,7 @@
 #include "pg/files/sleepers.h"
 #include "pg/files/store_room.h"
 #include "pg/worker/checkpoint.h"
+#include "pg/worker/fold.h"
 #include "pg/worker/worker.h"
 
 #include "core/dir/subtree.h"
@@ -96,7 +97,7 @@ divert_build(QsStore *store, const void *batch, size_t len, QsStore **second, Qc
 		status = qs_copy(store, *second, err);
 
 	/* Rows that a start has staged make a checkpoint only together with the batch. */
-	return status == QC_OK && len > 0 ? qs_apply(*second, batch, len, err) : status;
+	return status == QC_OK && len > 0 ? qlog_fold_or_append(*second, batch, len, false, err) : status;
 }
 
 /* The names of the stores have changed halfway. Only a start can tell which one counts. */

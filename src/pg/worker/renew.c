@@ -4,7 +4,8 @@
  *
  * The bytes of a deleted row stay in LMDB's free pages, and in the gaps of pages that are in use. So the store
  * is renewed: its rows are copied into a new file, which takes the place of the old one as after a base backup
- * (divert.h). A new snapshot then replaces all older ones.
+ * (divert.h). A new snapshot then replaces all older ones. No delta holds a reason, but the deltas are folded
+ * first, because their outdated rows have the hashes of reasons.
  *
  * That is done only if a reason has been deleted, and at most once in half of qlog.reclaim_timeout. Nothing stores
  * whether one has, so a start assumes it. The time of the last renewal is that of the store's directory.
@@ -18,6 +19,7 @@
 #include "pg/files/sleepers.h"
 #include "pg/worker/divert.h"
 #include "pg/worker/duty.h"
+#include "pg/worker/fold.h"
 #include "pg/worker/retention.h"
 #include "pg/worker/worker.h"
 
@@ -87,7 +89,9 @@ qlog_renew_store(QlogWorker *worker, QsStore **store)
 		return;
 	}
 	qc_error_clear(&err);
-	status = qlog_divert_copy(worker, store, NULL, 0, &err);
+	status = qlog_fold_all(*store, &err);
+	if (status == QC_OK)
+		status = qlog_divert_copy(worker, store, NULL, 0, &err);
 	qlog_worker_report(worker, status, &err, WHAT_FAILED);
 	took_us = qlog_monotonic() - began;
 	if (status != QC_OK)
