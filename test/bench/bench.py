@@ -60,7 +60,7 @@ DEFAULT = [costs.case_overhead, calls.case_calls, calls.case_single_pushes,
            bystander.case_beside_fan_out, bystander.case_beside_herd, celery_brokers.case_celery, celery_brokers.case_celery_countdowns]
 OPTIONAL = [scaling.case_report, costs.case_costs, holds.case_holds, neighbours.case_neighbours, table.case_scan, table.case_by_id, pages.case_pages,
             brokers.case_brokers, producers.case_producers, dumps.case_dumps,
-            start.case_start_partitions, start.case_start_logs, crowds.case_crowds, workers.case_worker_memory,
+            start.case_start_partitions, start.case_start_changed_keys, start.case_start_logs, crowds.case_crowds, workers.case_worker_memory,
             waiting.case_waiting, footprint.case_footprint, light_load.case_light_load, steady_shapes.case_million_keys, cold.case_cold_backlog,
             retention.case_retention, console.case_console, outcomes.case_job_status, outcomes.case_job_growth, outcomes.case_worker_expiry, gaps.case_gaps,
             calls.case_calls_per_job, growth.case_growth, history.case_history_costs, history.case_history_searches,

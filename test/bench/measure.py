@@ -3,6 +3,7 @@ import json
 import os
 import random
 import re
+import shutil
 import signal
 import statistics
 import string
@@ -178,3 +179,30 @@ def restart(how: str = "kill") -> float:
     run("pg_ctl", "-l", str(SERVER_LOG), "-t", "120", "start")
     psql("SELECT queue_push('bench', '{}')")
     return float(re.findall(r"qlog: ready.*?after ([\d.]+)", SERVER_LOG.read_text(errors="replace"))[-1])
+
+
+@contextmanager
+def earlier_cluster(programs: str) -> Iterator[None]:
+    """Meanwhile a new cluster of these programs takes the place of the server, with the same settings."""
+    own = {name: os.environ[name] for name in ("PATH", "PGDATA")}
+    data = str(Path(WORK, "earlier"))
+    run("pg_ctl", "-t", "300", "stop")
+    os.environ.update(PATH=f"{programs}:{own['PATH']}", PGDATA=data)
+    run("initdb", "--no-sync", "--auth=trust", "--username=postgres", "--encoding=UTF8")
+    for name in ("postgresql.conf", "postgresql.auto.conf"):
+        shutil.copy(Path(own["PGDATA"], name), data)
+    run("pg_ctl", "-l", str(SERVER_LOG), "start")
+    install()
+    yield
+    run("pg_ctl", "-m", "immediate", "stop")
+    shutil.rmtree(data)
+    os.environ.update(own)
+    run("pg_ctl", "-l", str(SERVER_LOG), "start")
+
+
+def in_earlier_release(measure: Callable[[], Any]) -> dict[str, Any]:
+    """Return the figures of the release that QLOG_BEFORE names, under its name, or nothing if that variable is not set."""
+    if not (programs := os.environ.get("QLOG_BEFORE")):
+        return {}
+    with earlier_cluster(programs):
+        return {psql("SELECT 'qlog ' || extversion FROM pg_extension WHERE extname = 'qlog'"): measure()}

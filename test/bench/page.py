@@ -149,8 +149,9 @@ def origin(case: str) -> str:
 def beside_table(head: str, name: str) -> str:
     """Return a table of the figures of qlog and the queue table. The table has none for qlog's own processes."""
     ours, theirs = RESULTS[name]["qlog"], RESULTS[name]["table"]
-    rows = ([what, rounded(ours[what]), "" if "qlog" in what else rounded(theirs[what])] for what in ours)
-    return f"{table([head, 'qlog', 'table'], rows)}\n\n{origin(name.replace(' ', '_'))}"
+    sides = {"qlog": ours} | RESULTS.get(f"{name} before", {})
+    rows = ([what, *(rounded(side[what]) for side in sides.values()), "" if "qlog" in what else rounded(theirs[what])] for what in ours)
+    return f"{table([head, *sides, 'table'], rows)}\n\n{origin(name.replace(' ', '_'))}"
 
 
 def figures_block(label: str, unit: str, name: str) -> str:
@@ -161,7 +162,8 @@ def figures_block(label: str, unit: str, name: str) -> str:
 
 def million_keys_block() -> str:
     shown = ("bytes that the server writes", "write calls of the server")
-    rows = ([idle, *(rounded(figures[what]) for what in shown)] for idle, figures in RESULTS["million keys"].items())
+    sides = RESULTS["million keys"] | {f"30 days, in {release}": figures for release, figures in RESULTS["million keys before"].items()}
+    rows = ([idle, *(rounded(figures[what]) for what in shown)] for idle, figures in sides.items())
     return f"{table(['`partition_idle`', *shown], rows)}\n\n{origin('million_keys')}"
 
 

@@ -13,6 +13,8 @@
 #   QLOG_NODE          the program Node.js (node)
 #   QLOG_BROKERS       for the cases "brokers" and "producers", a PATH with nats-server 2.10 or later, rabbitmq-server,
 #                      epmd and redis-server (get_brokers.sh fetches them)
+#   QLOG_BEFORE        for the cases steady_keys, million_keys, start_changed_keys and cold_backlog, the directory with the
+#                      programs of a PostgreSQL that has an earlier release of qlog, which is then measured too
 #   MINUTES            the limit of the whole run (100)
 #   SECS, REPS         the length and number of the runs behind a figure (3, 3)
 #   STEADY_SECS        the length of the case "steady" (600)
@@ -94,7 +96,7 @@ jit = off
 CONF
 commit=$(git describe --always --dirty 2>/dev/null)
 settings=()
-for name in SECS REPS STEADY_SECS STEADY_RATE LARGEST QLOG_NODE QLOG_BROKERS GAPS SCALE SEED; do
+for name in SECS REPS STEADY_SECS STEADY_RATE LARGEST QLOG_NODE QLOG_BROKERS QLOG_BEFORE GAPS SCALE SEED; do
   [ -z "${!name:-}" ] || settings+=("$name=${!name}")
 done
 

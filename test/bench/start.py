@@ -4,7 +4,8 @@ import statistics
 import subprocess
 import time
 
-from measure import LARGEST, REPS, psql, restart
+from keys import server_cpu
+from measure import LARGEST, REPS, RESULTS, in_earlier_release, psql, restart
 
 PARTITIONS = LARGEST
 QUEUES = LARGEST // 100
@@ -37,6 +38,24 @@ def case_start_partitions():
     took = repeat(1000, "count(*) FROM queue_pop('keys', 10, partition => 'customer-' || i * 618033 %% %d)" % PARTITIONS, 1000)
     print("first pop in a partition: %.3f ms" % took, flush=True)
     psql("SELECT queue_drop('keys')")
+
+
+def start_after_changes() -> dict[str, float]:
+    """A sixth of the keys change. With a million keys, their deltas stay below the size that causes a fold."""
+    push_and_pop = ("count(*) FROM queue_push_batch('keys', array_fill('1'::text, '{1000}'), "
+                    "ARRAY(SELECT 'customer-' || %s FROM generate_series(0, 999) k)); COMMIT; PERFORM queue_pop('keys', 1000, auto_ack => true)")
+    repeat(PARTITIONS // 1000, push_and_pop % "(i - 1) * 1000 + k", 1)
+    restart("stop")
+    repeat(PARTITIONS // 6000, push_and_pop % f"floor(random() * {PARTITIONS})", 1)
+    psql("SELECT qlog_checkpoint(); CHECKPOINT")
+    runs = [(restart("kill") / 1000, server_cpu()) for _ in range(REPS)]
+    return {name: statistics.median(own) for name, own in zip(("s until qlog is ready", "CPU s of the server"), zip(*runs, strict=True), strict=True)}
+
+
+def case_start_changed_keys() -> None:
+    """start after a kill with 1,000,000 keys, when the checkpoint has many deltas"""
+    RESULTS["start with deltas"] = {"qlog": start_after_changes()} | in_earlier_release(start_after_changes)
+    print(RESULTS["start with deltas"])
 
 
 def case_start_logs():

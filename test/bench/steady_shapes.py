@@ -6,13 +6,16 @@ import time
 from pathlib import Path
 
 from light_load import device_counters
-from measure import LARGEST, RESULTS, WORK, configure, load, pgbench_command, psql, script
+from measure import LARGEST, RESULTS, WORK, configure, in_earlier_release, load, pgbench_command, psql, script
 from shapes import ROUND, ROUND_DRAW, ROUND_ROWS
 from systems import DRAW, QLOG, TABLE, TAIL, Qlog, System, Table
 from timelines import STEADY_SECS, percentile
 
 KEYS, KEYS_RATE = 100_000, 1000
 BACKLOG = 2000
+
+# A run with keys must be long enough to contain a fold of the checkpoint. This length is for the runs that need none.
+SHORT_SECS = STEADY_SECS // 5
 
 # A run has about as many jobs as fill the space that the system log allocates at a time.
 JOBS_RATE, JOBS_RUNS, JOBS_SECS = 1200, 5, max(3, STEADY_SECS // 8)
@@ -95,14 +98,15 @@ def case_steady_keys() -> None:
     """five minutes each of what qlog and a table write for 100,000 keys that come back"""
     configure(checkpoint_timeout="5min", autovacuum_naptime="1min")  # PostgreSQL's defaults, with which a table writes less
     RESULTS["steady keys"] = {"qlog": writes_a_message(QlogWithKeys()), "table": writes_a_message(TableWithKeys())}
-    print(RESULTS["steady keys"])
+    RESULTS["steady keys before"] = in_earlier_release(lambda: writes_a_message(QlogWithKeys(), SHORT_SECS))
+    print(RESULTS["steady keys"] | RESULTS["steady keys before"])
 
 
 def case_million_keys() -> None:
-    """a minute each of what qlog writes for LARGEST keys that come back, with the default partition_idle and with a short one"""
-    sides = {"30 days": QlogWithKeys(LARGEST), "10 s": QlogWithIdleKeys(LARGEST)}
-    RESULTS["million keys"] = {idle: writes_a_message(system, STEADY_SECS // 5) for idle, system in sides.items()}
-    print(RESULTS["million keys"])
+    """what qlog writes for LARGEST keys that come back: five minutes with the default partition_idle, and one with a short one"""
+    RESULTS["million keys"] = {"30 days": writes_a_message(QlogWithKeys(LARGEST)), "10 s": writes_a_message(QlogWithIdleKeys(LARGEST), SHORT_SECS)}
+    RESULTS["million keys before"] = in_earlier_release(lambda: writes_a_message(QlogWithKeys(LARGEST), SHORT_SECS))
+    print(RESULTS["million keys"] | RESULTS["million keys before"])
 
 
 def latencies(name: str) -> list[float]:
