@@ -166,7 +166,7 @@ $node->stop;
 # The keys get name rows, and then more of them have deltas than the next start has room for.
 $node->start;
 $node->sleep_mode('always');
-$node->poll_sql("select 1 where qlog_checkpoint() < 0; $asleep", $many);
+$node->poll_sql("select 1 where qlog_checkpoint() < 0; select ($asleep) >= $many - 3000");    # The kill may have left a lease.
 $node->sleep_mode('if_short');
 $node->sql("call work($many, 12, 2000, 0)");
 $node->kill9_everything;
