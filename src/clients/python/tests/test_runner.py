@@ -636,6 +636,33 @@ class Tasks(Both, flavors.Tasks, RunnerTest):
         self.work_off(self.runner(handle, concurrency=1))
         self.assertEqual((sorted(self.dead(3)), self.done()), (["1", "2", "3"], [4]))
 
+    def test_task_that_has_kept_the_job_is_not_overtaken_by_the_ack(self):
+        async def write(job):
+            with contextlib.suppress(Exception):
+                await (await job.db()).execute(INSERT, [job.payload])
+
+        async def handle(job):
+            if job.payload == 1:
+                tasks.append(asyncio.create_task(write(job)))
+
+        tasks = []
+        self.new_queue(retry_limit=0)
+        self.push(1, 2)
+        self.work_off(self.runner(handle, concurrency=1))
+        self.assertIn("still waiting for its connection", self.dead(1)["1"])
+        self.assertEqual((self.stat("acked, dead"), self.done()), ((1, 1), []))
+
+    def test_handler_that_cancels_its_task_fails(self):
+        async def handle(job):
+            if job.payload == 1:
+                asyncio.current_task().cancel()
+
+        self.new_queue(retry_limit=0)
+        self.push(1, 2)
+        self.work_off(self.runner(handle, concurrency=1))
+        self.assertIn("CancelledError", self.dead(1)["1"])
+        self.assertEqual(self.stat("acked, dead"), (1, 1))
+
     def test_task_that_outlives_a_failed_job_writes_nothing(self):
         async def write_late(db):
             await self.block()

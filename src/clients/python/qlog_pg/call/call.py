@@ -14,6 +14,7 @@ from ..rules.errors import Blameless, Suspension, reported
 from ..rules.lease import ID
 from ..rules.settings import Handler
 from ..rules.tries import RunningTry
+from ..time.clock import monotonic
 
 
 class Processing(Protocol):
@@ -99,6 +100,10 @@ class Call:
         self.rows = lane.running
         self.handler = handler
         self.slot = slot
+
+    def start_clock(self) -> None:
+        self.started_at = monotonic()
+        self.deadline = self.started_at + self.handler.time_limit
 
     @property
     def first_id(self) -> str:

@@ -34,7 +34,7 @@ def finish(backlog, call):
 
 def test_a_task_that_finds_work_starts_all_that_are_needed(backlog):
     started = []
-    backlog.use_tasks(lambda: started.append("task"))
+    backlog.use_tasks(lambda count: started.extend(["task"] * count))
     assert [backlog.next_call(None, None) for _ in range(8)] == [None] * 8
     pop(backlog, "abcde")
     assert len(started) == 1
@@ -44,6 +44,17 @@ def test_a_task_that_finds_work_starts_all_that_are_needed(backlog):
     assert [call.first_id for call in calls] == ["m0", "m1", "m2", "m3", "m4"]
     assert len(started) == 5
     assert backlog.await_room().messages == 3
+
+
+@pytest.mark.parametrize(("partitions", "rests"), [("a", True), ("aa", False), ("ab", False)])
+def test_a_slot_rests_only_if_no_call_is_left(backlog, partitions, rests):
+    backlog.use_tasks(lambda count: None)
+    pop(backlog, partitions)
+    call = backlog.next_call(None, None)
+    call.answer = ACK
+    assert backlog.rest_after(call) == rests
+    assert (backlog.has_free_slot(), backlog.calls()) == (rests, [] if rests else [call])
+    assert [each.ids for each in backlog.await_answers(0)] == [["m0"]] * rests
 
 
 def test_a_thread_that_finds_work_wakes_only_the_next(backlog):
