@@ -22,8 +22,11 @@ const MOST = { messages: 50_000, bytes: 64 << 20, partitions: 20_000 };
  */
 const SLICE = { messages: 50, bytes: 2 << 20 };
 
-/** `bytes` is the size of an average message. */
-interface Partition { queue: string; partition: string; first: number; upto: number; bytes: number }
+/**
+ * `bytes` is the size of an average message. A default partition `is_mixed` if each priority has its own positions. It can only be read
+ * whole, and the rank of a match among the others, by id, stands in for its position.
+ */
+interface Partition { queue: string; partition: string; first: number; upto: number; bytes: number; is_mixed: boolean }
 
 /** The positions from `first` to just before `upto`. */
 type Slice = Omit<Partition, 'bytes'>;
@@ -53,14 +56,25 @@ async function queuesToSearch(tx: Transaction, queue?: string): Promise<Place[]>
   return rows;
 }
 
+/** Returns those of the queues whose default partition is mixed, which only the refusal of a position tells. */
+async function mixedAmong(tx: Transaction, queues: string[]): Promise<string[]> {
+  const peek = (): Promise<unknown> =>
+    tx.rows(sql`SELECT FROM unnest(${queues}::text[]) AS queue, ${tx.qlog}.queue_peek(queue, ''::text, 9223372036854775807, NULL::timestamptz, 1)`);
+  if (queues.length === 0 || await tx.unlessRefused('55000', peek) !== null) return [];
+  if (queues.length === 1) return queues;
+  const half = queues.length >> 1;
+  return [...await mixedAmong(tx, queues.slice(0, half)), ...await mixedAmong(tx, queues.slice(half))];
+}
+
 /** Where a search goes on, the partitions before that place and the positions above it have been searched. */
-function partitionsLeft(tx: Transaction, queues: string[], { key, at_queue, at_key, at_position }: OfKept): Sql {
+function partitionsLeft(tx: Transaction, queues: string[], mixed: string[], { key, at_queue, at_key, at_position }: OfKept): Sql {
   const place = sql`(${at_queue ?? ''}::text, ${at_key ?? ''}::text)`;
   return sql`
     SELECT * FROM (
-      SELECT queue COLLATE "C", partition COLLATE "C", first_position AS first, bytes / greatest(next_position, 1) AS bytes,
-        least(next_position, CASE WHEN (queue, partition) = ${place} THEN ${at_position ?? null}::bigint END) AS upto
-      FROM ${tx.qlog}.qlog_stat_partitions
+      SELECT queue COLLATE "C", partition COLLATE "C", first_position - below AS first, bytes / greatest(next_position, 1) AS bytes, is_mixed,
+        least(next_position - below, CASE WHEN (queue, partition) = ${place} THEN ${at_position ?? null}::bigint END) AS upto
+      FROM ${tx.qlog}.qlog_stat_partitions, LATERAL (SELECT partition = '' AND queue = ANY (${mixed}::text[]) AS is_mixed) AS kind,
+        LATERAL (SELECT CASE WHEN is_mixed THEN first_position ELSE 0 END AS below) AS shift
       WHERE queue = ANY (${queues}::text[]) ${key === undefined ? sql`` : sql`AND partition = ${key}`}) AS kept
     WHERE (queue, partition) >= ${place} AND first < upto`;
 }
@@ -69,12 +83,12 @@ function partitionsLeft(tx: Transaction, queues: string[], { key, at_queue, at_k
 function slicesOf(partitions: Partition[]): Slice[] {
   const slices: Slice[] = [];
   const spent = { messages: 0, bytes: 0 };
-  for (const { queue, partition, first, upto, bytes } of partitions) {
-    const size = Math.max(1, Math.min(SLICE.messages, Math.floor(SLICE.bytes / bytes)));
+  for (const { queue, partition, first, upto, bytes, is_mixed } of partitions) {
+    const size = is_mixed ? upto : Math.max(1, Math.min(SLICE.messages, Math.floor(SLICE.bytes / bytes)));
     for (let end = upto; end > first; end -= size) {
       if (spent.messages >= MOST.messages || spent.bytes >= MOST.bytes) return slices;
       const length = Math.min(size, end - first);
-      slices.push({ queue, partition, first: end - length, upto: end });
+      slices.push({ queue, partition, first: end - length, upto: end, is_mixed });
       spent.messages += length;
       spent.bytes += length * bytes;
     }
@@ -86,12 +100,14 @@ function slicesOf(partitions: Partition[]): Slice[] {
 function matchesIn(tx: Transaction, slices: Slice[], text: string): Promise<Found[]> {
   const column = (name: keyof Slice): string[] => slices.map((slice) => String(slice[name]));
   return tx.rows<Found>(sql`
-    SELECT s.queue, s.partition, s.slice, m."position", message_id, pushed_at, ${EXCERPT}
-    FROM unnest(${column('queue')}::text[], ${column('partition')}::text[], ${column('first')}::bigint[],
-        ${column('upto')}::bigint[]) WITH ORDINALITY AS s (queue, partition, first, upto, slice),
-      ${tx.qlog}.queue_peek(s.queue, s.partition, s.first, NULL::timestamptz, (s.upto - s.first)::int) AS m
-    WHERE m."position" < s.upto AND ${containing(text)}
-    ORDER BY s.slice, m."position" DESC LIMIT ${PAGE_ROWS}`);
+    SELECT * FROM (
+      SELECT s.queue, s.partition, s.slice, s.upto, message_id, pushed_at, ${EXCERPT},
+        CASE WHEN is_mixed THEN row_number() OVER (PARTITION BY s.slice ORDER BY message_id) - 1 ELSE m."position" END AS "position"
+      FROM unnest(${column('queue')}::text[], ${column('partition')}::text[], ${column('first')}::bigint[], ${column('upto')}::bigint[],
+          ${column('is_mixed')}::boolean[]) WITH ORDINALITY AS s (queue, partition, first, upto, is_mixed, slice),
+        ${tx.qlog}.queue_peek(s.queue, s.partition, s.first, NULL::timestamptz, CASE WHEN is_mixed THEN 2147483647 ELSE (s.upto - s.first)::int END) AS m
+      WHERE ${containing(text)}) AS matches
+    WHERE "position" < upto ORDER BY slice, "position" DESC LIMIT ${PAGE_ROWS}`);
 }
 
 /** Of the states in several groups, a dead letter counts most. Outcomes and the history tell how a finished job has ended. */
@@ -118,8 +134,9 @@ async function withStates(tx: Transaction, found: Match[]): Promise<KeptHit[]> {
 interface Part { found: Match[]; read: number; resume: KeptPlace | null }
 
 async function searchPartitions(tx: Transaction, names: string[], request: OfKept): Promise<Part & { left: number }> {
+  const mixed = request.key ? [] : await mixedAmong(tx, names);
   const partitions = await tx.rows<Partition & { kept: number }>(sql`
-    SELECT *, sum(upto - first) OVER () AS kept FROM (${partitionsLeft(tx, names, request)}) AS partitions
+    SELECT *, sum(upto - first) OVER () AS kept FROM (${partitionsLeft(tx, names, mixed, request)}) AS partitions
     ORDER BY queue, partition LIMIT ${MOST.partitions}`);
   let slices = slicesOf(partitions);
   const found = await matchesIn(tx, slices, request.text);

@@ -53,6 +53,7 @@ qlog_finish_capture(const QlogFinish *request, const QcPartition *partition, con
 	QlogEvent	event = {.kind = changed_kind_of(request), .queue = qlog_recording_in_state(queue)};
 	const QcLease *lease = event.kind == QC_PAST_POSTPONED || event.kind == QC_PAST_ACKED_BY_DELETE ? changed_lease_of(holder) : NULL;
 	QlogEventJob job = {.partition = partition->id, .position = request->position, .id = request->id, .dedup = request->dedup};
+	uint64		place[] = {request->partition, request->position};
 	QlogLeasedId leased;
 
 	/*
@@ -60,6 +61,10 @@ qlog_finish_capture(const QlogFinish *request, const QcPartition *partition, con
 	 * consumer keeps a message.
 	 */
 	if (event.kind == QC_PAST_POSTPONED && (lease == NULL || request->due <= qlog_now() || queue->options.value[QC_OPT_NUMBERED] != 0))
+		return;
+
+	/* The id of a damaged message is not known, and its place stands in for it. */
+	if (memcmp(request->id, place, QC_ID_SIZE) == 0)
 		return;
 	if (holder != NULL)
 		event = qlog_event_in_state(event.kind, holder->group, lease);

@@ -62,6 +62,17 @@ run({
     await shows(page.getByRole('status'), /not covered everything. It has read 50 messages, but not all unfinished jobs/);
   },
 
+  async 'the search finds each kept job once, although priorities repeat the positions'({ api }) {
+    await sql(`SELECT queue_create('mixed', '${KEEP}'), queue_create('kept', '${KEEP}'), queue_push('kept', '"x0"')`);
+    await sql(`SELECT count(queue_push('mixed', to_json(CASE WHEN n % 2 = 0 THEN 'x' ELSE 'y' END || n), priority => n % 3)) FROM generate_series(1, 240) AS n`);
+    await sql("SELECT count(*) FROM queue_pop('mixed', 100, auto_ack => true)");
+    const parts = [];
+    do parts.push((await api(`kept?${query({ text: 'x', ...parts.at(-1)?.resume })}`)).answer);
+    while (parts.at(-1).resume);
+    const found = parts.flatMap((part) => part.hits.map((hit) => Number(hit.excerpt.slice(2, -1))));
+    assert.deepEqual(found.sort((a, b) => a - b), Array.from({ length: 121 }, (_, i) => 2 * i));
+  },
+
   async 'the search and the filter match alike, whatever the spaces and escapes'({ api }) {
     await sql(`SELECT queue_create('jobs', '${KEEP}')`);
     const forms = [String.raw`{"name": "Zo\u00eb B"}`, '{"name":"Zoë B"}', String.raw`{"name" : "Zo\u00EB\u0020B"}`];

@@ -201,15 +201,18 @@ $node->freeze('qlog timer');
 fill('late', '"lease": "1 h"', 1, q{, deliver_at => now() + interval '3 s'});
 $node->sql(q{select queue_push('late', '"late 2"', deliver_at => now() + interval '3 s')});
 my $id = $node->sql(q{select queue_push('late', '"late 0"', deliver_at => now() + interval '2 s')});
+$node->sql(q{select queue_push('nameless', '"nameless"', delay => '1 day')});
 $node->sql('select qlog_checkpoint()');
 $node->kill9_everything;
 overwrite('"late 0"', '#late 0#');
+overwrite('"nameless"', '#nameless#');
 $node->start;
 $node->poll_sql("select ready = 2 from qlog_stat_queues where queue = 'late'");
 is(pop_of('late'), 'late 1 1, late 2 1', 'delayed: the others are delivered');
 is(counts('late'), '0 2 1 0', 'delayed: it stays');
 ok($node->wait_until(sub { $node->log_contains(qr/could not deliver a delayed message: .*r00000001\.qlog at byte/) }, 'the report'), 'delayed: the log says so');
 is($node->sql("select queue_cancel('late', '$id')"), 't', 'delayed: it can be cancelled');
+is($node->sql(q{select queue_cancel_delayed('nameless'); select count(*) from queue_history('nameless')}), "1\n0", 'delayed: without its id, it leaves no row in the history');
 is(counts('late'), '0 2 0 0', 'delayed: then it is gone');
 
 # Several consumers at once, of partitions in order and of the default one: whatever can be read is delivered once, everything else is a
