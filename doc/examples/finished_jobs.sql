@@ -4,6 +4,7 @@
 -- The search reads each partition in slices of 500, because one large result would go to a temporary file. Use smaller
 -- slices for payloads above 8 kB. Its time grows with the number of kept messages, so add a condition on p.partition if you can.
 -- To search for any text, test strpos(m.payload::text, 'ann@example.org') > 0. The text must be as it was pushed, with its spaces.
+-- Jobs with a priority and no partition have no common positions. Read those with queue_peek(queue, '', 0, NULL, 2147483647).
 SET statement_timeout = '10 s';
 SELECT m.payload,
   coalesce((SELECT min(state) FROM qlog_messages AS u WHERE u.queue = p.queue AND u.message_id = m.message_id), 'ended')

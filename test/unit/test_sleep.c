@@ -232,6 +232,45 @@ test_who_sleeps(void)
 	machine_end(&sleepy);
 }
 
+static uint32_t reads_of_second;
+
+/* Read, and let a fold end just after the first read of the second key's rows. */
+static QcStatus
+read_beside_fold(void *context, const uint8_t *prefix, size_t len, QcRowVisitor visit, void *arg, QcError *err)
+{
+	QcStatus	status = read_rows(context, prefix, len, visit, arg, err);
+
+	if (prefix[0] == QC_ROW_CURSOR && qc_row_id(prefix + 1) == ID(2) && reads_of_second++ == 0)
+	{
+		qc_evict_note_unfolded(sleepy.st, 0);
+		qc_evict_ahead(sleepy.st);
+	}
+	return status;
+}
+
+/* A listed sleeper may be awake when its rows are read, and sleep again with newer ones before they are installed. */
+static void
+test_rows_from_before_a_fold_are_read_again(void)
+{
+	QcSleepHost folding = {.context = &sleepy.rows, .mode = &mode, .read = read_beside_fold};
+	QcSleepers	sleepers = {0};
+	QcRoom		room = {0};
+
+	begin(&sleepy);
+	checkpoint();
+	qc_sleepers_add(sleepy.st, &sleepers, ID(1));
+	qc_sleepers_add(sleepy.st, &sleepers, ID(2));
+	CHECK_U64(qc_rouse_id(sleepy.st, ID(2), &sleepy.err), QC_OK);
+	machine_push(&sleepy, 1, ID(2), 1);
+	qc_evict_note_unfolded(sleepy.st, 1);
+	checkpoint();
+	CHECK(qc_partition_sleeps(sleepy.st, ID(1)) && !qc_partition_sleeps(sleepy.st, ID(2)));
+	sleepy.st->sleep.host = &folding;
+	CHECK_U64(qc_rouse(sleepy.st, &sleepers, &room, &sleepy.err), QC_OK);
+	CHECK_U64(reads_of_second, 2);
+	machine_end(&sleepy);
+}
+
 /* A partition stays awake while its rows are in a delta. A process that lacks memory then brings about a checkpoint that folds. */
 static void
 test_unfolded_rows_keep_it_awake(void)
@@ -353,6 +392,7 @@ main(void)
 	UNIT_RUN(test_random_work);
 	UNIT_RUN(test_who_sleeps);
 	UNIT_RUN(test_unfolded_rows_keep_it_awake);
+	UNIT_RUN(test_rows_from_before_a_fold_are_read_again);
 	UNIT_RUN(test_a_locked_partition_sleeps);
 	UNIT_RUN(test_rows_of_a_name);
 	UNIT_RUN(test_letters_of_a_dropped_group);

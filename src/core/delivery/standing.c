@@ -43,7 +43,8 @@ qc_group_start(const QcGroup *group, const QcPartition *partition, uint64_t *pos
 			*position = partition->start;
 			return true;
 		case QC_START_POSITION:
-			*position = (uint64_t) group->start_at;
+			/* A seek to a position is refused beside bands, so a band has only later messages. */
+			*position = qc_is_band(partition->id) ? partition->start : (uint64_t) group->start_at;
 			return true;
 		case QC_START_TIME:
 			*position = partition->next;

@@ -89,7 +89,7 @@ qlog_seek_back_reset(void)
 static Landing
 back_landing(const Seek *seek, uint64 id)
 {
-	Landing		landing = {.target = seek->start == QC_START_POSITION ? (uint64) seek->start_at : 0, .is_exact = true};
+	Landing		landing = {.target = seek->start == QC_START_POSITION && !qc_is_band(id) ? (uint64) seek->start_at : 0, .is_exact = true};
 	const QcPartition *partition;
 	uint64		next;
 	bool		is_all_older;

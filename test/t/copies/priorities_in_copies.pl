@@ -78,6 +78,12 @@ $node->poll_sql(q{select count(*) = 1 from pg_stat_activity where wait_event_typ
 $setter->value('commit');
 $pusher->result;
 is(drain('raced'), 'first second', 'a push that has waited for a switch to ordered keeps the order');
+
+$setter->value(q{select queue_push('sought', '"skipped"')});
+$setter->value(q{begin; select queue_seek('sought', '', to_position => 1)});
+$pusher->value(put('sought', 'later', 1));
+$setter->value('commit');
+is(drain('sought'), 'later', 'a seek to a position spares the first job with a priority, which came before its COMMIT');
 $node->stop;
 
 done_testing();
