@@ -3,6 +3,7 @@
 --
 -- The job goes to the end of those with its new priority. So this is only for a job without a partition, in a queue that is not
 -- ordered. The import reaches every consumer group, so the queue must have only the default one.
+-- A job that waits for a retry becomes ready, and loses its last error. Its history shows the cancel as `deleted`.
 -- The result is false if the job is running, dead, finished or unknown, or has a partition.
 CREATE FUNCTION raise_priority(queue_name text, job_id uuid, priority int) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
