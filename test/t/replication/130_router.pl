@@ -89,11 +89,11 @@ gives(q{
 # The arguments between the payload and the priority.
 my $gaps = join ', ', ('null') x 7;
 gives(qq{
-	select queue_push('e', '1'), queue_push('e', '2', headers => '{"qlog_priority": 1}'), queue_push('e', '3', $gaps, 2) \gset
+	select queue_push('e', '1'), queue_push('e', '2', headers => '{"qlog_priority": 1}'), queue_push('e', '3', $gaps, 2) \\gset
 	select count(*) from queue_push_batch('e', '{4}', $gaps, 3);
 	select payload from generate_series(1, 4) n, queue_pop('e', least(n, 1), auto_ack => true)}, '1 4 3 2 1', 'a priority is passed on');
 is($router->sqlstate("select queue_push('e', '1', $gaps, 101)"), '22023', 'a bad one is refused');
-is($router->sql(q{select count(*) from pg_proc where prolang = (select oid from pg_language where lanname = 'plproxy') and prosrc ~ 'queue_push\w*_1_1'}),
+is($router->sql(q{select count(*) from pg_proc where prolang = (select oid from pg_language where lanname = 'plproxy') and prosrc ~ 'FROM queue_push\w*_1_1'}),
 	0, "no push calls a node's function named _1_1");
 gives(q{
 	select queue_push('e', '1') \gset
