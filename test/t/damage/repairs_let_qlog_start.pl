@@ -76,6 +76,8 @@ foreach ([ 'new_file', sub { unlink files_of($_[0]) or die $! } ], [ 'new_direct
 	$node->sql("begin; create table $queue (); select queue_create('$queue'); commit; select queue_push('$queue', '[1]')");
 	my @logs = map { log_of($_) } $queue, @others;
 
+	# A peek writes the entries out. If only the WAL had them, the start would simply restore them.
+	$node->sql("select from queue_peek('$queue')");
 	crash_with(sub { $lose->($_) foreach @logs });
 	is($node->sqlstate('select from qlog_messages'), 'XX001', "$queue: the start is refused, since a device may be missing");
 	$node->sql('select from qlog_repair(NULL, false)');
