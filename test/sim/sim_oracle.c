@@ -332,9 +332,7 @@ sim_oracle_passes(const SimOracle *o, const SimMessage *m, uint32_t group)
 		return SIM_STANDS;
 	if (m->position == UINT64_MAX && change->start != SIM_FROM_NEW)
 		return SIM_MAY_PASS;
-
-	/* A position for all partitions leaves the bands out. */
-	if (change->start == SIM_FROM_POSITION)
+	if (change->start == SIM_FROM_POSITION) /* in all partitions, that leaves the bands out */
 		passes = m->position < (uint64_t) change->start_at && (m->partition < SIM_FIRST_BAND || change->partition != SIM_NONE);
 	else if (change->start == SIM_FROM_TIME)
 		passes = m->at < change->start_at;
