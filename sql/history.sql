@@ -137,6 +137,14 @@ CREATE FUNCTION seen() RETURNS record LANGUAGE sql SET role = regress_qlog_reade
 SELECT queue_grant('lives', 'regress_qlog_reader', 'push'), seen();
 SELECT queue_grant('lives', 'regress_qlog_reader', 'manage'), seen();
 SELECT queue_grant('lives', 'regress_qlog_reader', 'pop'), seen();
+BEGIN;
+REVOKE SELECT ON qlog_dead_letters FROM PUBLIC;
+SELECT seen();
+ROLLBACK;
+BEGIN;
+REVOKE SELECT ON qlog_messages FROM PUBLIC;
+SELECT seen();
+ROLLBACK;
 SELECT queue_revoke('lives', 'regress_qlog_reader', 'pop');
 GRANT pg_monitor TO regress_qlog_reader;
 SELECT seen();

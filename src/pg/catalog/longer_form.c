@@ -9,11 +9,14 @@
 #include "catalog/pg_proc.h"
 #include "catalog/pg_type.h"
 #include "foreign/foreign.h"
+#include "miscadmin.h"
 #include "utils/acl.h"
 #include "utils/builtins.h"
 #include "utils/catcache.h"
 #include "utils/lsyscache.h"
 #include "utils/syscache.h"
+
+#include "pg/catalog/extension.h"
 
 #define SHORT_PUSH_ARGS 8		/* up to ttl */
 
@@ -138,6 +141,15 @@ qlog_longer_form_opens_view(Oid table, const char *name, Oid reader, Oid caller,
 	if (raise && !(selects && executes))
 		aclcheck_error(ACLCHECK_NO_PRIV, selects ? OBJECT_FUNCTION : OBJECT_VIEW, name);
 	return selects && executes;
+}
+
+bool
+qlog_longer_form_opens_errors(void)
+{
+	Oid			messages = qlog_extension_relation("qlog_messages");
+
+	return pg_class_aclcheck(messages, GetUserId(), ACL_SELECT) == ACLCHECK_OK &&
+		qlog_longer_form_opens_view(messages, "qlog_dead_letters", GetUserId(), GetUserId(), false);
 }
 
 /* Check each of our routines with this name whose first argument has this type. */

@@ -42,4 +42,10 @@ extern bool qlog_longer_form_may_create_queue(FunctionCallInfo fcinfo);
  */
 extern bool qlog_longer_form_opens_view(Oid table, const char *name, Oid reader, Oid caller, bool raise);
 
+/*
+ * May the current role read last_error in qlog_messages, where its queue allows that? Whatever else shows the errors of jobs
+ * asks this, so that an administrator's REVOKE on that table or on qlog_dead_letters applies there too.
+ */
+extern bool qlog_longer_form_opens_errors(void);
+
 #endif							/* QLOG_CATALOG_LONGER_FORM_H */

@@ -12,7 +12,6 @@
 #include "utils/uuid.h"
 
 #include "pg/catalog/acl.h"
-#include "pg/catalog/extension.h"
 #include "pg/catalog/longer_form.h"
 #include "pg/answer/dead_letter.h"
 #include "pg/scan/backlog.h"
@@ -117,23 +116,11 @@ qlog_tick_find_queue(QlogName name, QlogListed *listed)
 	return qlog_acl_sees(&listed->queue) && (listed->replicated || !RecoveryInProgress());
 }
 
-/*
- * May the current role see the error texts of this queue's ticks? It needs the same privileges as
- * for last_error in qlog_messages, so that an administrator's REVOKE on that table or on the view
- * qlog_dead_letters applies here too.
- */
+/* May the current role see the error texts of this queue's ticks? */
 bool
 qlog_tick_shows_errors(const QlogQueue *queue)
 {
-	Oid			messages = qlog_extension_relation("qlog_messages");
-
-	if (!qlog_acl_reads(queue))
-		return false;
-	if (pg_class_aclcheck(messages, GetUserId(), ACL_SELECT) != ACLCHECK_OK)
-		return false;
-
-	/* Check SELECT on qlog_dead_letters and EXECUTE on its function, without raising an error. */
-	return qlog_longer_form_opens_view(messages, "qlog_dead_letters", GetUserId(), GetUserId(), false);
+	return qlog_acl_reads(queue) && qlog_longer_form_opens_errors();
 }
 
 void

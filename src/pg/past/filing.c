@@ -260,7 +260,9 @@ filing_open_gap(QcPastInventory *inventory)
 static void
 filing_note_dropped(QlogDraft *draft, uint64 nrows, int64 since)
 {
-	qlog_buffer_drop(nrows, (QcPastGap) {0});
+	/* Whoever gives the history no space wants no finding for that. */
+	if (qlog_history_max_size != 0)
+		qlog_buffer_drop(nrows, (QcPastGap) {0});
 	if (filing_open_gap(draft->inventory) == NULL)
 		qlog_draft_add_gap(draft, (QcPastGap) {QC_GAP_DROPPED, QC_PAST_ALL_QUEUES, since - QLOG_PAST_DISORDER_US, PG_INT64_MAX});
 	qlog_draft_save(draft);

@@ -26,6 +26,30 @@ keeper_log_failure(QlogDraft *draft)
 		qlog_report(LOG, &draft->err, "could not store the history of jobs");
 }
 
+static bool
+keeper_has_queues(void)
+{
+	bool		has_queues;
+
+	qlog_lock_state_shared();
+	has_queues = qlog_state->queues.head != 0;
+	qlog_unlock_state();
+	return has_queues;
+}
+
+/*
+ * Without queues, nobody can see a row. But if the directory was lost, redo has written files into the new one, whose queues
+ * get the ids of the old ones. They would show the jobs of other roles.
+ */
+static void
+keeper_remove_orphans(QlogDraft *draft)
+{
+	if (keeper_has_queues())
+		return;
+	while (draft->inventory->nfiles > 0)
+		qlog_draft_remove_file(draft, draft->inventory->files[0].number);
+}
+
 /* A server that has never had a history writes none yet. All before this start is then a gap, whatever has happened. */
 void
 qlog_keeper_start(void)
@@ -45,6 +69,7 @@ qlog_keeper_start(void)
 			qc_past_inventory_add_gap(inventory, (QcPastGap) {QC_GAP_CRASH, QC_PAST_ALL_QUEUES, Min(inventory->filed_at, draft.now) - QLOG_PAST_DISORDER_US, draft.now}, -1);
 		inventory->is_stopped = false;
 		qlog_old_traces_undo(&draft);
+		keeper_remove_orphans(&draft);
 		draft.is_changed = true;
 		qlog_draft_save(&draft);
 		keeper_log_failure(&draft);
@@ -137,17 +162,6 @@ qlog_keeper_step(QcError *err)
 	if (draft.err.code != QC_OK)
 		due = Min(due, draft.now + GAP_CHECK_US);
 	return due <= draft.now ? 0 : (due - draft.now) / 1000 + 1;
-}
-
-static bool
-keeper_has_queues(void)
-{
-	bool		has_queues;
-
-	qlog_lock_state_shared();
-	has_queues = qlog_state->queues.head != 0;
-	qlog_unlock_state();
-	return has_queues;
 }
 
 void

@@ -9,6 +9,7 @@
 #include "utils/uuid.h"
 
 #include "pg/answer/dead_letter.h"
+#include "pg/catalog/longer_form.h"
 #include "pg/past/columns.h"
 #include "pg/past/search.h"
 
@@ -39,6 +40,7 @@ typedef struct HistoryCall
 {
 	QlogPastCall call;
 	bool		needs_texts;
+	bool		shows_errors;	/* no REVOKE has closed them to the role */
 	uint64		nrows;
 	int64		oldest;			/* of these */
 } HistoryCall;
@@ -134,7 +136,7 @@ history_put_event(void *context, const QcPastRow *event)
 	qlog_past_add_text(&row, true, event->worker);
 	qlog_row_add_if(&row, event->role != InvalidOid, ObjectIdGetDatum(event->role));
 	qlog_row_add(&row, CStringGetTextDatum(qc_outcome_name(qc_past_outcome(event->kind))));
-	qlog_past_add_text(&row, queue->shows_texts, event->cause != 0 ? qlog_dead_reason(event->cause) : event->text);
+	qlog_past_add_text(&row, queue->shows_texts && history->shows_errors, event->cause != 0 ? qlog_dead_reason(event->cause) : event->text);
 	qlog_row_add(&row, BoolGetDatum((event->flags & QC_PAST_HAD_TEXT) && event->text.bytes == NULL));
 	qlog_past_end_row(&history->call, &row);
 }
@@ -160,6 +162,7 @@ queue_history(PG_FUNCTION_ARGS)
 	QlogPastQuery query = history_begin_query(&history, fcinfo->args[ARG_SINCE], fcinfo->args[ARG_UNTIL]);
 	QlogPastSnapshot snapshot;
 
+	history.shows_errors = qlog_longer_form_opens_errors();
 	query.flags = QC_PAST_LISTED;
 	query.kinds = history_kinds_argument(fcinfo->args[ARG_OUTCOMES]);
 	if (!PG_ARGISNULL(ARG_MESSAGE_ID))

@@ -3,6 +3,7 @@
 use strict;
 use warnings;
 
+use File::Path qw(remove_tree);
 use List::Util qw(sum0);
 use PostgreSQL::Test::Utils;
 use QlogNode;
@@ -128,6 +129,21 @@ $node->stop;
 append_to_file("$dir/INVENTORY", 'damage');
 $node->start;
 like(story(job('after', 'ack')) . '/' . causes($node), qr{^failed after, acked/.*unreadable$}, 'a damaged inventory does not stop a start');
+
+filed();
+$node->sql('select pg_switch_wal()');
+$node->kill9_everything;
+remove_tree($node->qlog_dir);
+$node->append_conf('postgresql.conf', 'qlog.allow_gap = on');
+$node->start;
+$node->psql('postgres', 'select qlog_finish_move()');
+is($node->sql('select count(*) from queue_history()'), 0, 'after the loss of the directory, new queues do not get the rows of the old ones');
+
+$node->sql(q{alter system set qlog.history_max_size = 0; select pg_reload_conf()});
+advance('1 min');
+job('not wanted', 'ack');
+filed();
+is($node->sql('select dropped, bytes from qlog_stat_traces'), '0|0', 'a history that may take no space has not lost its rows');
 
 $node->stop;
 done_testing();
