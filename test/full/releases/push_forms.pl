@@ -11,7 +11,7 @@ use Test::More;
 
 my $node = QlogNode->started('main', extension => 0, conf => [ 'fsync = off', 'jit = off', 'client_min_messages = error' ]);
 my $dump = $node->basedir . '/dump';
-my ($obstacles) = map { $_->{code} } page_blocks('doc/upgrading/4.0.md', 'sql');
+my ($obstacles) = map { $_->{code} } page_blocks('doc/upgrading/4.0.md#the-longer-forms-of-the-pushes', 'sql');
 my $update = 'alter extension qlog update';
 
 local @ENV{qw(PGHOST PGPORT)} = ($node->host, $node->port);
