@@ -5,6 +5,7 @@
 #include "pg/past/keeper.h"
 
 #include "pg/base/report.h"
+#include "pg/base/settings.h"
 #include "pg/base/times.h"
 #include "pg/files/open_files.h"
 #include "pg/past/filing.h"
@@ -26,28 +27,48 @@ keeper_log_failure(QlogDraft *draft)
 		qlog_report(LOG, &draft->err, "could not store the history of jobs");
 }
 
-static bool
-keeper_has_queues(void)
+/* QcPastVisitor: raise the id at context to that of a row's queue. */
+static void
+keeper_note_queue(void *context, const QcPastRow *row)
 {
-	bool		has_queues;
+	uint64	   *highest = context;
 
+	*highest = Max(*highest, row->queue);
+}
+
+/* Does a row name a queue whose id is yet to be given out? This reads all files. */
+static bool
+keeper_names_lost_queue(QcPastInventory *inventory)
+{
+	uint64		highest = 0;
+	bool		is_lost;
+
+	for (const QcPastFile *file = inventory->files; file < inventory->files + inventory->nfiles; file++)
+	{
+		QlogFiled	filed = qlog_filed_read(file, 0);
+
+		for (uint32 i = 0; file->series != QC_SERIES_TOTALS && i < filed.nblocks; i++)
+			qlog_filed_visit(&filed, i, keeper_note_queue, &highest);
+		qlog_filed_end(&filed, inventory);
+	}
 	qlog_lock_state_shared();
-	has_queues = qlog_state->queues.head != 0;
+	is_lost = highest >= qlog_state->next_queue_id;
 	qlog_unlock_state();
-	return has_queues;
+	return is_lost;
 }
 
 /*
- * Without queues, nobody can see a row. But if the directory was lost, redo has written files into the new one, whose queues
- * get the ids of the old ones. They would show the jobs of other roles.
+ * A start that gives up work may forget a queue, although redo has written its rows. Another queue would get its id, and
+ * show these rows to other roles. So the history begins anew.
  */
 static void
-keeper_remove_orphans(QlogDraft *draft)
+keeper_forget_lost_queues(QlogDraft *draft)
 {
-	if (keeper_has_queues())
+	if (!qlog_allow_gap || !keeper_names_lost_queue(draft->inventory))
 		return;
 	while (draft->inventory->nfiles > 0)
 		qlog_draft_remove_file(draft, draft->inventory->files[0].number);
+	qlog_draft_add_gap(draft, (QcPastGap) {QC_GAP_UNREADABLE, QC_PAST_ALL_QUEUES, PG_INT64_MIN, draft->now});
 }
 
 /* A server that has never had a history writes none yet. All before this start is then a gap, whatever has happened. */
@@ -69,7 +90,7 @@ qlog_keeper_start(void)
 			qc_past_inventory_add_gap(inventory, (QcPastGap) {QC_GAP_CRASH, QC_PAST_ALL_QUEUES, Min(inventory->filed_at, draft.now) - QLOG_PAST_DISORDER_US, draft.now}, -1);
 		inventory->is_stopped = false;
 		qlog_old_traces_undo(&draft);
-		keeper_remove_orphans(&draft);
+		keeper_forget_lost_queues(&draft);
 		draft.is_changed = true;
 		qlog_draft_save(&draft);
 		keeper_log_failure(&draft);
@@ -162,6 +183,17 @@ qlog_keeper_step(QcError *err)
 	if (draft.err.code != QC_OK)
 		due = Min(due, draft.now + GAP_CHECK_US);
 	return due <= draft.now ? 0 : (due - draft.now) / 1000 + 1;
+}
+
+static bool
+keeper_has_queues(void)
+{
+	bool		has_queues;
+
+	qlog_lock_state_shared();
+	has_queues = qlog_state->queues.head != 0;
+	qlog_unlock_state();
+	return has_queues;
 }
 
 void

@@ -130,11 +130,15 @@ append_to_file("$dir/INVENTORY", 'damage');
 $node->start;
 like(story(job('after', 'ack')) . '/' . causes($node), qr{^failed after, acked/.*unreadable$}, 'a damaged inventory does not stop a start');
 
+$node->stop;
+$node->append_conf('postgresql.conf', 'qlog.allow_gap = on');
+$node->start;
+is($node->sql('select count(*) from queue_history()'), 2, 'qlog.allow_gap leaves the rows alone while no queue is lost');
+job('of a lost queue', 'ack');
 filed();
 $node->sql('select pg_switch_wal()');
 $node->kill9_everything;
 remove_tree($node->qlog_dir);
-$node->append_conf('postgresql.conf', 'qlog.allow_gap = on');
 $node->start;
 $node->psql('postgres', 'select qlog_finish_move()');
 is($node->sql('select count(*) from queue_history()'), 0, 'after the loss of the directory, new queues do not get the rows of the old ones');
