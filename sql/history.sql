@@ -66,6 +66,29 @@ DELETE FROM qlog_messages WHERE queue = 'ends';
 SELECT story(id) FROM unnest(ARRAY[:'expired', :'cancelled', :'replaced', :'leased', :'letter', :'automatic', :'killed', :'refused']::uuid[]) AS id;
 SELECT string_agg(outcome, ', ') FROM queue_history(dedup_id => 'x');
 
+-- A search for certain jobs shows an expiry before a pop has recorded it, and once afterwards.
+SELECT queue_create('stale'), queue_subscribe('stale', 'mail');
+SELECT queue_push('stale', '1', 'ann', 'old', ttl => '1 us') AS old, queue_push('stale', '2', 'ann', 'new', ttl => '1 h') AS new \gset
+CREATE VIEW expiries AS
+	SELECT 'id' AS search, * FROM queue_history('stale', :'old') UNION ALL SELECT 'dedup id', * FROM queue_history('stale', dedup_id => 'old')
+	UNION ALL SELECT 'partition', * FROM queue_history('stale', partition => 'ann') UNION ALL SELECT 'all', * FROM queue_history('stale')
+	UNION ALL SELECT 'newest', * FROM queue_history('stale', partition => 'ann', batch => 1)
+	UNION ALL SELECT 'other id', * FROM queue_history('stale', :'new') UNION ALL SELECT 'other partition', * FROM queue_history('stale', :'old', partition => '')
+	UNION ALL SELECT 'other outcome', * FROM queue_history('stale', :'old', outcomes => '{dead}')
+	UNION ALL SELECT 'other period', * FROM queue_history('stale', :'old', since => 'tomorrow');
+SELECT search, count(*), bool_and(outcome = 'expired' AND message_id = :'old' AND partition = 'ann' AND ended_at BETWEEN pushed_at AND clock_timestamp()) FROM expiries GROUP BY 1 ORDER BY 1;
+SELECT payload FROM queue_pop('stale', consumer_group => 'mail');
+SELECT search, count(*) FROM expiries GROUP BY 1 ORDER BY 1;
+DROP VIEW expiries;
+SELECT queue_drop('stale');
+
+-- A death has the last error, also without a dead letter.
+SELECT queue_create('unkept', '{"retry_limit": 0, "dead_letters": false}');
+SELECT queue_push('unkept', '1') AS id \gset
+SELECT queue_nack(lease_id, reason => 'no funds') FROM queue_pop('unkept');
+CALL await(:'id', 'dead');
+SELECT story(:'id'), queue_drop('unkept');
+
 -- A savepoint takes its answers back. A job that deletes itself and is acknowledged has one row, and a delete overrides a reject.
 SELECT queue_push('ends', '1') AS a, queue_push('ends', '2') AS b, queue_push('ends', '3') AS c \gset
 SELECT DISTINCT lease_id FROM queue_pop('ends', 3) \gset

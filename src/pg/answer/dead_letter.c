@@ -236,13 +236,14 @@ qlog_letters_ops(QlogLetters *letters, QcOp *ops, QcError *err)
 		QcMessage	message;
 		QcStatus	status = QC_OK;
 
+		if (reason.bytes == NULL)
+			reason = qlog_failure_copy_reason(letters->exhausted[i].reason);
+		letters->exhausted[i].error = reason;
 		if (!letters->keep)
 		{
 			letter_put_drop(letters, &letters->exhausted[i], &ops[i]);
 			continue;
 		}
-		if (reason.bytes == NULL)
-			reason = qlog_failure_copy_reason(letters->exhausted[i].reason);
 		if (bytes < BYTES_MAX)
 			status = letter_read(&letters->exhausted[i], reason, &message, &dead, err);
 		if (status != QC_OK && i == 0)
@@ -277,6 +278,7 @@ qlog_letters_capture(const QlogLetters *letters, const QcOp *ops)
 		QcReader	r;
 
 		event.cause = exhausted->cause;
+		event.text = exhausted->error;
 		if (event.cause == QC_DEAD_UNREADABLE || !qlog_capture_begin(&event))
 			continue;
 		qc_reader_init(&r, ops[i].frames, ops[i].frames_len);

@@ -26,6 +26,8 @@ typedef struct QlogExhausted
 	QlogLocation loc;			/* attempt: how often it has been delivered */
 	uint8		cause;			/* QC_DEAD_* */
 	uint64		reason;			/* the key of the reason that its flight has, or 0 */
+	QcStr		error;			/* set by qlog_letters_ops: the consumer's words for the last
+								 * failure, if any */
 	uint16		partition_len;
 	char		partition[QLOG_NAME_MAX];
 } QlogExhausted;

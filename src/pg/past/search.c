@@ -323,6 +323,8 @@ qlog_past_search(const QlogPastSnapshot *snapshot, const QlogPastQuery *query, Q
 
 	search.query.since = Max(query->since, snapshot->horizon);
 	past_begin_sort(&search);
+	if (query->add_rows != nullptr)
+		query->add_rows(query->context, past_consider, &search);
 	qlog_past_snapshot_read(snapshot, (QlogBufferedReader) {.wants = past_wants_record, .visit = past_consider, .context = &search});
 	for (uint32 i = snapshot->inventory->nfiles; i-- > 0;)
 	{

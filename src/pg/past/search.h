@@ -26,6 +26,9 @@ typedef struct QlogPastQuery
 	/* The last condition. */
 	bool		(*accepts) (void *context, const QcPastRow *row);
 	void	   *context;
+
+	/* If set, it passes further rows to `consider`, which then count like recorded ones. */
+	void		(*add_rows) (void *context, QcPastVisitor consider, void *search);
 } QlogPastQuery;
 
 /*

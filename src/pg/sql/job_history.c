@@ -10,8 +10,10 @@
 
 #include "pg/answer/dead_letter.h"
 #include "pg/catalog/longer_form.h"
+#include "pg/catalog/lookup.h"
 #include "pg/past/columns.h"
 #include "pg/past/search.h"
+#include "pg/scan/backlog.h"
 
 #include "core/format/number.h"
 
@@ -115,13 +117,61 @@ history_time_in(const uint8 *id)
 	return id[6] >> 4 == 7 || qc_id_is_numbered(id) ? qc_id_micros(id) : 0;
 }
 
-/* QcPastVisitor: return a row of queue_history. The reason that the server gives for a death quotes nothing. */
+/*
+ * An expiry is recorded by the pop that reaches the message, which may take long, whereas qlog_messages hides the
+ * message at once. So a search for certain jobs takes their rows from the backlog meanwhile. This runs after the
+ * snapshot of the history was taken, so no row comes twice.
+ */
+static void
+history_add_expired(void *context, QcPastVisitor consider, void *search)
+{
+	const HistoryCall *history = context;
+	FunctionCallInfo fcinfo = history->call.fcinfo;
+	QlogName	id = {0};
+	QlogName	dedup_id = {0};
+	QlogName	partition = {0};
+	QlogBacklogFilter filter = {.states = QLOG_IN_PARTITIONS, .high = PG_INT64_MAX - 1, .listing = true, .expired = true,
+		.ids = {!PG_ARGISNULL(ARG_MESSAGE_ID), 1, &id}, .dedup_ids = {!PG_ARGISNULL(ARG_DEDUP_ID), 1, &dedup_id},
+		.partitions = {!PG_ARGISNULL(ARG_PARTITION), 1, &partition}};
+	QlogQueue	queue;
+	QlogListed	listed;
+	QlogBacklog *scan;
+
+	if (filter.ids.given)
+		id = (QlogName) {(const char *) PG_GETARG_UUID_P(ARG_MESSAGE_ID)->data, QC_ID_SIZE};
+	if (filter.dedup_ids.given)
+	{
+		const text *given = PG_GETARG_TEXT_PP(ARG_DEDUP_ID);
+
+		dedup_id = (QlogName) {VARDATA_ANY(given), (uint16) VARSIZE_ANY_EXHDR(given)};
+	}
+	if (filter.partitions.given)
+		partition = qlog_partition_name(PG_GETARG_DATUM(ARG_PARTITION));
+	qlog_queue_require(qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE)), &queue);
+	if (queue.options.value[QC_OPT_HISTORY] == 0 || !qlog_list_get(queue.id, &listed) || listed.damaged)
+		return;
+	scan = qlog_backlog_begin(&listed, &filter);
+	for (const QlogBacklogRow *row; (row = qlog_backlog_next(scan)) != nullptr;)
+	{
+		QcPastRow	event = {.kind = QC_PAST_EXPIRED, .flags = QC_PAST_LISTED, .queue = history->call.scope.only->past_id,
+			.dedup = qc_past_dedup(&row->message), .group = {(const uint8 *) row->group.text, row->group.len},
+			.partition = qlog_event_str(row->partition.text, row->partition.len)};
+
+		/* A delivery may have outlasted the time to live, and its failure must come first. */
+		event.at = Min(Max(row->message.expires_at, row->visible_at), qlog_now());
+		memcpy(event.id, row->message.id, QC_ID_SIZE);
+		consider(search, &event);
+	}
+}
+
+/* QcPastVisitor: return a row of queue_history. A death without an error gets the server's reason, which quotes nothing. */
 static void
 history_put_event(void *context, const QcPastRow *event)
 {
 	HistoryCall *history = context;
 	const QlogPastQueue *queue = qlog_past_queue(&history->call.scope, event->queue);
 	QlogRow		row = qlog_past_begin_row(&history->call);
+	bool		had_text = (event->flags & QC_PAST_HAD_TEXT) != 0;
 
 	if (history->nrows++ == 0)
 		history->oldest = event->at;
@@ -136,8 +186,8 @@ history_put_event(void *context, const QcPastRow *event)
 	qlog_past_add_text(&row, true, event->worker);
 	qlog_row_add_if(&row, event->role != InvalidOid, ObjectIdGetDatum(event->role));
 	qlog_row_add(&row, CStringGetTextDatum(qc_outcome_name(qc_past_outcome(event->kind))));
-	qlog_past_add_text(&row, queue->shows_texts && history->shows_errors, event->cause != 0 ? qlog_dead_reason(event->cause) : event->text);
-	qlog_row_add(&row, BoolGetDatum((event->flags & QC_PAST_HAD_TEXT) && event->text.bytes == NULL));
+	qlog_past_add_text(&row, queue->shows_texts && history->shows_errors, event->cause != 0 && !had_text ? qlog_dead_reason(event->cause) : event->text);
+	qlog_row_add(&row, BoolGetDatum(had_text && event->text.bytes == NULL));
 	qlog_past_end_row(&history->call, &row);
 }
 
@@ -180,6 +230,9 @@ queue_history(PG_FUNCTION_ARGS)
 	query.limit = PG_ARGISNULL(ARG_BATCH) ? 0 : (uint64) PG_GETARG_INT32(ARG_BATCH);
 	if (query.kinds == 0)
 		return (Datum) 0;
+	if (query.queue != 0 && (query.kinds & QC_PAST_BIT(QC_PAST_EXPIRED)) != 0 &&
+		(query.id != nullptr || query.dedup != 0 || query.partition.bytes != nullptr))
+		query.add_rows = history_add_expired;
 	snapshot = qlog_past_snapshot();
 	qlog_past_search(&snapshot, &query, history_put_event);
 	qlog_past_warn_of_gaps(&history.call.scope, &snapshot, history_concerned_since(&history, &query, !PG_ARGISNULL(ARG_SINCE), snapshot.horizon),
