@@ -7,9 +7,9 @@ const { history } = require(process.env.PACKAGE);
 const [database, queue, kind, job, limit] = process.argv.slice(2);
 const pool = new Pool({ database });
 
-function describe({ events, gaps, complete }) {
+function describe({ events, unfinished, gaps, complete }) {
   const periods = gaps.map(({ cause, since, until }) => `${cause}${since ? '' : ' from ever'}${until ? '' : ' for ever'}`);
-  return [events.map((event) => event.outcome).join(' '), complete ? 'complete' : 'incomplete', ...periods].join('; ');
+  return [events.map((event) => event.outcome).join(' '), complete ? 'complete' : 'incomplete', ...(unfinished ? [] : ['no view']), ...periods].join('; ');
 }
 
 history(pool, queue, kind === 'dedup_id' ? { dedupId: job } : job, { limit: limit && Number(limit) })

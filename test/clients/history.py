@@ -18,6 +18,7 @@ with psycopg.connect(dbname=database) as db:
     else:
         print(*[event.outcome for event in found.events], end="; ")
         print("complete" if found.complete else "incomplete", end="")
+        print("; no view" * (found.unfinished is None), end="")
         for gap in found.gaps:
             print(f"; {gap.cause}{' from ever' * (not gap.since)}", end="")
             print(" for ever" * (not gap.until), end="")

@@ -1,5 +1,5 @@
-# history() of both packages tells alike of gaps, works through a router, and explains an extension that is too old.
-# Needs: python3-psycopg
+# history() of both packages serves a page for support, tells alike of gaps, works through a router, and explains an extension that is too old.
+# Needs: pgbouncer python3-pytest python3-psycopg
 # Needs from npm: pg@8
 
 use strict;
@@ -7,13 +7,19 @@ use warnings;
 
 use IPC::Run ();
 use QlogNode;
+use QlogPackages;
 use Test::More;
 
 my $inputs = $ENV{TEST_INPUTS};
+
+local $ENV{PYTHONPATH} = "$inputs/doc/clients/python";
+suites_ok(pytest('python3', 'test_history.py'));
+direct_suite_ok(node_test([], 'history.test.js'));
+
 my $node = QlogNode->started('main', conf => ['fsync = off']);
 
 local $ENV{PGUSER} = $node->sql('select current_user');
-local @ENV{qw(PGHOST PGPORT PYTHONPATH PACKAGE)} = ($node->host, $node->port, "$inputs/doc/clients/python", "$inputs/doc/clients/node");
+local @ENV{qw(PGHOST PGPORT PACKAGE)} = ($node->host, $node->port, "$inputs/doc/clients/node");
 
 # both_give(WANTED, WHAT, DATABASE, QUEUE, KIND, JOB [, LIMIT]): WANTED is a text or a pattern.
 sub both_give
@@ -55,9 +61,16 @@ both_give('failed acked; incomplete; crash', 'a dedup id, which has no time', 'p
 both_give('acked; complete', 'a limit that ends after the crash', 'postgres', 'jobs', dedup_id => 'after', 1);
 both_give('; incomplete; crash', 'an id from the far future', 'postgres', 'jobs', message_id => 'ffffffff-ffff-7fff-8fff-ffffffffffff');
 
+$node->sql(q{create role support login; select queue_grant('jobs', 'support', 'pop'); revoke select on qlog_messages from public});
+{
+	local $ENV{PGUSER} = 'support';
+
+	both_give('failed acked; complete; no view', 'a role without qlog_messages', 'postgres', 'jobs', message_id => $after);
+}
+
 $node->sql('create database old');
 $node->safe_psql('old', q{create extension qlog version '3.0'; select queue_create('jobs')});
-both_give(qr/^42883 the extension qlog is outdated.*ALTER EXTENSION qlog UPDATE/, 'the extension 3.0', 'old', 'jobs', message_id => $after);
+both_give(qr/^42703 the extension qlog is outdated.*ALTER EXTENSION qlog UPDATE/, 'the extension 3.0', 'old', 'jobs', message_id => $after);
 
 SKIP:
 {
@@ -74,7 +87,7 @@ SKIP:
 	$node->safe_psql('router', 'alter extension qlog_router update');
 	both_give($needs_update, 'a node with the extension 3.0', 'router', 'jobs', message_id => $routed);
 	$node->safe_psql('old', 'alter extension qlog update');
-	both_give('failed acked; complete', 'the router after both updates', 'router', 'jobs', message_id => $routed);
+	both_give('failed acked; complete; no view', 'the router after both updates', 'router', 'jobs', message_id => $routed);
 }
 $node->stop;
 

@@ -31,6 +31,7 @@ ways = {
     "plain": lambda db: (q.push(db, "q", 1, priority=0, on_duplicate="error"), q.push_batch(db, "q", [1], on_duplicate="error"), shared(db, on_duplicate="error")),
     "push": lambda db: (q.push(db, "q", 1, priority=5), q.push(db, "q", b"1", priority=5)),
     "batch": lambda db: (q.push_batch(db, "q", [1], priority=5), q.push_batch(db, "q", [b"1"], priority=5)),
+    "mixed": lambda db: q.push_batch(db, "q", [1, 2], priority=[0, 5]),
     "producer": lambda db: shared(db, priority=5),
     "schedule": ticking,
     "follow-up": lambda db: q.flow_open(db, "ends", 1, priority=5),
@@ -51,6 +52,7 @@ const ways = {
   plain: async (db) => [await q.push(db, 'q', 1, plain), await q.pushBatch(db, 'q', [1], plain), await shared(plain)],
   push: async (db) => [await q.push(db, 'q', 1, urgent), await q.push(db, 'q', Buffer.from('1'), urgent)],
   batch: async (db) => [await q.pushBatch(db, 'q', [1], urgent), await q.pushBatch(db, 'q', [Buffer.from('1')], urgent)],
+  mixed: (db) => q.pushBatch(db, 'q', [1, 2], { priority: [0, 5] }),
   producer: () => shared(urgent),
   schedule() {
     const runner = new q.Runner({}, { ticks: () => void runner.stop() }, { schedules: [{ name: 'js', cron: '* * * * * *', queue: 'ticks', ...urgent }] });
@@ -92,7 +94,7 @@ sub both_give
 
 sub urgent_jobs { return $node->sql(q{select count(*) from qlog_messages where queue = 'q' and headers->>'qlog_priority' = '5'}) }
 
-my @routed = qw(push batch producer schedule);
+my @routed = qw(push batch mixed producer schedule);
 my $has_router = $node->sql("select count(*) from pg_available_extensions where name = 'plproxy'");
 
 $node->sql(q{create extension qlog version '3.0'; select queue_create('q'), queue_create('ticks');} . old_jobs($node, '3.0'));
@@ -115,11 +117,11 @@ is(urgent_jobs(), 0, 'no priority was stored to be ignored');
 
 $node->sql('alter extension qlog update; alter extension qlog_jobs update');
 both_give(qr/^done/, 'after the update', 'postgres', 'plain', @routed, 'follow-up', 'member');
-is(urgent_jobs(), 12, 'the priorities are stored');
+is(urgent_jobs(), 14, 'the priorities are stored');
 if ($has_router)
 {
 	both_give(qr/^done/, 'the router after the update', 'router', 'plain', @routed);
-	is(urgent_jobs(), 22, 'the router passes them on');
+	is(urgent_jobs(), 26, 'the router passes them on');
 }
 $node->stop;
 

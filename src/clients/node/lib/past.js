@@ -1,7 +1,8 @@
-// What has happened to a job: its attempts, and how it has ended.
+// What has happened to a job: its attempts, and how it has ended or where it waits.
 'use strict';
 
 const { types } = require('node:util');
+const { FIND } = require('./db/extension');
 const { selectRows } = require('./orm/caller');
 const { keyText } = require('./rules/keys');
 const { refuseUnknown } = require('./rules/option_names');
@@ -25,10 +26,26 @@ const GAPS = `
        qlog.queue_history_gaps(given ->> 'queue', ${PERIOD}) AS gap
   ORDER BY gap.since`;
 
+// A router lacks the table, and a REVOKE may have closed it. An error would end the transaction.
+const MAY_LIST = `
+  SELECT prefix FROM (${FIND} LIMIT 1) AS found
+  WHERE has_table_privilege(to_regclass(prefix || 'qlog_messages'), 'SELECT')`;
+
+// The server narrows its scan only by plain conditions, so a statement has just the given ones.
+const CONDITIONS = {
+  queue: 'queue = ?::text',
+  id: 'message_id = ?::text::uuid',
+  dedupId: 'dedup_id = ?::text',
+  partition: 'partition = ?::text',
+};
+
 const DAY_MS = 86_400_000;
 
 /** @type {(text: string | null) => Date | null} */
 const toDate = (text) => (text === null ? null : new Date(text));
+
+/** @type {(text: string | null) => string | null} */
+const firstLine = (text) => text?.trimStart().split('\n', 1)[0].trimEnd() ?? null;
 
 /**
  * @param {string} name
@@ -51,6 +68,31 @@ function timeIn(id) {
   return ms < Date.now() + DAY_MS ? new Date(ms) : undefined;
 }
 
+/**
+ * @param {import('..').Database} db
+ * @param {Record<string, unknown> & { limit?: number }} given The checked arguments of history().
+ * @returns {Promise<import('..').UnfinishedJob[] | null>}
+ */
+async function findUnfinished(db, given) {
+  if ((await selectRows(db, MAY_LIST, [])).length === 0) return null;
+  const used = Object.entries(CONDITIONS).filter(([name]) => given[name] !== undefined);
+  const conditions = used.map(([, sql], index) => sql.replace('?', () => `$${index + 1}`));
+  const values = used.map(([name]) => given[name]);
+  const sql = `
+    SELECT * FROM (
+      SELECT message_id, partition, consumer_group, state, priority, attempt, pushed_at,
+             nullif(visible_at, 'infinity') AS visible_at, last_error
+      FROM qlog.qlog_messages WHERE ${conditions.join(' AND ')}
+      ORDER BY message_id DESC LIMIT ${given.limit ?? 'ALL'}) AS newest
+    ORDER BY message_id, consumer_group`;
+  return (await selectRows(db, sql, values)).map((row) => ({
+    ...row,
+    pushed_at: toDate(row.pushed_at),
+    visible_at: toDate(row.visible_at),
+    summary: firstLine(row.last_error),
+  }));
+}
+
 /** @type {typeof import('..').history} */
 const history = async (db, queue, job, options = {}) => {
   const isId = typeof job === 'string';
@@ -70,11 +112,14 @@ const history = async (db, queue, job, options = {}) => {
     until: checkTime('until', until),
     limit: limit == null ? undefined : checkCount('limit', limit),
   };
+  // In this order, a job that ends meanwhile is in both lists, and not in neither.
+  const unfinished = await findUnfinished(db, given);
   const events = (await selectRows(db, EVENTS, [JSON.stringify(given)])).map((row) => ({
     ...row,
     pushed_at: toDate(row.pushed_at),
     popped_at: toDate(row.popped_at),
     ended_at: toDate(row.ended_at),
+    summary: firstLine(row.detail),
   }));
 
   // No wanted event lies before the push, or before the oldest that the limit lets through.
@@ -86,7 +131,7 @@ const history = async (db, queue, job, options = {}) => {
   const gaps = (await selectRows(db, GAPS, [JSON.stringify({ ...given, since: start })])).map(
     (row) => ({ since: toDate(row.since), until: toDate(row.until), cause: row.cause }),
   );
-  return { events, gaps, complete: gaps.length === 0 };
+  return { events, unfinished, gaps, complete: gaps.length === 0 };
 };
 
 module.exports = { history };

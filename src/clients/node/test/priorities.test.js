@@ -55,6 +55,29 @@ runTests({
     ]);
   },
 
+  async 'a batch has mixed priorities'(queue) {
+    const headers = [{ h: 1 }, null, [3]];
+    await defineQueue(queue).pushBatch(db, [1, 2, 3], { headers, priority: [-1, 7n, null] });
+    await pushBatch(db, queue, [Buffer.from('a'), Buffer.from('b')], { priority: [2, 3] });
+    assert.deepEqual(await pushBatch(db, queue, [], { priority: [] }), []);
+    const refusal = { name: 'RangeError', code: '22023' };
+    for (const priority of [[1], [1, 2, 3], [1, 101]]) {
+      await assert.rejects(pushBatch(db, queue, [1, 2], { priority }), refusal);
+    }
+    for (const flow of [undefined, 'unused']) {
+      await assert.rejects(push(db, queue, 1, { priority: [1], flow }), refusal);
+    }
+    const surplus = { headers: [null, null], priority: [1] };
+    await assert.rejects(pushBatch(db, queue, [1], surplus), /headers/);
+    assert.deepEqual(await drained(queue), [
+      [2, 7, null],
+      ['b', 3, null],
+      ['a', 2, null],
+      [3, 0, [3]],
+      [1, -1, { h: 1 }],
+    ]);
+  },
+
   async 'a group has mixed priorities, and a refusal fails only its own push'(queue) {
     const numbered = await newQueue({ numbered: true });
     const producer = new Producer();
@@ -72,14 +95,17 @@ runTests({
       await push(client, queue, 'plain', { flow });
       await push(client, queue, 'one', { flow, headers: { h: 2 }, priority: 1 });
       await pushBatch(client, queue, ['a', 'b'], { flow, priority: 2 });
+      await pushBatch(client, queue, ['c', 'd'], { flow, priority: [-1, 3] });
       return flow;
     });
     const member = { qlog_flow: flow };
     assert.deepEqual(await drained(queue), [
+      ['d', 3, member],
       ['a', 2, member],
       ['b', 2, member],
       ['one', 1, { h: 2, ...member }],
       ['plain', 0, member],
+      ['c', -1, member],
       ['end', -3, { h: 1, qlog_after_flow: flow }],
     ]);
   },

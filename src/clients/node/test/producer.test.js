@@ -197,7 +197,12 @@ runTests(
 
       const found = await history(db, queue, id);
       const [failed, acked] = found.events;
-      assert.deepEqual(found, { events: [failed, acked], gaps: [], complete: true });
+      assert.deepEqual(found, {
+        events: [failed, acked],
+        unfinished: [],
+        gaps: [],
+        complete: true,
+      });
       assert.deepEqual(
         [failed.message_id, failed.outcome, failed.detail, acked.outcome, acked.attempt],
         [id, 'failed', 'no', 'acked', 2],

@@ -1,4 +1,4 @@
-"""Asking what has happened to a job: its attempts, and how it has ended."""
+"""Asking what has happened to a job: its attempts, and how it has ended or where it waits."""
 
 from __future__ import annotations
 
@@ -8,7 +8,8 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Literal
 from uuid import UUID
 
-from .orm.caller import blocking, fetch_async
+from .db.extension import FIND
+from .orm.caller import Values, blocking, fetch_async, fetch_truth
 from .outcomes import in_utc, time_text
 from .producer import Key, key_text
 from .rules.queues import TypedQueue, name_of
@@ -29,12 +30,31 @@ _GAPS = f"""
                 AS text)
     FROM qlog.queue_history_gaps({_QUEUE}, {_PERIOD}) ORDER BY since"""
 
+# A router lacks the table, and a REVOKE may have closed it. An error would end the transaction.
+_MAY_LIST = f"""
+    SELECT CAST(has_table_privilege(to_regclass(prefix || 'qlog_messages'), 'SELECT') AS text)
+    FROM ({FIND} LIMIT 1) AS found (prefix)"""
+
+# The server narrows its scan only by plain conditions, so a statement has just the given ones.
+_CONDITIONS = {
+    "id": "message_id = CAST(CAST(%(id)s AS text) AS uuid)",
+    "dedup_id": "dedup_id = CAST(%(dedup_id)s AS text)",
+    "partition": "partition = CAST(%(partition)s AS text)",
+}
+_UNFINISHED = f"""
+    SELECT CAST(to_json(newest) AS text)
+    FROM (SELECT message_id, partition, consumer_group, state, priority, attempt, pushed_at,
+                 nullif(visible_at, 'infinity') AS visible_at, last_error
+          FROM qlog.qlog_messages WHERE queue = {_QUEUE} AND {{conditions}}
+          ORDER BY message_id DESC LIMIT CAST(CAST(%(limit)s AS text) AS int)) AS newest
+    ORDER BY message_id, consumer_group"""
+
 _EPOCH = datetime.fromtimestamp(0, UTC)
 
 
 @dataclass(frozen=True)
 class JobEvent:
-    """The columns of queue_history."""
+    """The columns of queue_history, and a summary."""
 
     queue: str
     message_id: UUID
@@ -63,6 +83,23 @@ class JobEvent:
     ]
     detail: str | None  # the error or the note, which needs the privilege pop
     erased: bool  # There was a detail, but it is no longer kept.
+    summary: str | None  # the first line of the detail, which lacks the causes and the stack
+
+
+@dataclass(frozen=True)
+class UnfinishedJob:
+    """Columns of qlog_messages, and a summary."""
+
+    message_id: UUID
+    partition: str
+    consumer_group: str | None
+    state: Literal["ready", "leased", "retrying", "delayed", "paused", "dead", "uncommitted"]
+    priority: int | None
+    attempt: int
+    pushed_at: datetime
+    visible_at: datetime | None
+    last_error: str | None
+    summary: str | None  # the first line of last_error
 
 
 @dataclass(frozen=True)
@@ -80,6 +117,9 @@ class History:
 
     events: list[JobEvent]
     gaps: list[HistoryGap]
+
+    # Those of the jobs that wait, run or are dead now, oldest first. None without qlog_messages.
+    unfinished: list[UnfinishedJob] | None
 
     @property
     def complete(self) -> bool:
@@ -99,8 +139,9 @@ async def history_async(
 ) -> History:
     """Return what has happened to a job, or to all jobs with a dedup id or a partition.
 
-    With a limit, only the newest events are returned. The search for gaps reads the server's
-    history of the whole period, so give `since` unless you have an id.
+    With a limit, only the newest events and unfinished jobs are returned. The period concerns only
+    the events. The search for gaps reads the server's history of the whole period, so give `since`
+    unless you have an id.
     """
     if message_id is None and dedup_id is None and partition is None:
         raise TypeError("history needs a message id, a dedup_id or a partition")
@@ -114,15 +155,26 @@ async def history_async(
         "until": time_text("until", until),
         "limit": None if limit is None else str(limit),
     }
+
+    # In this order, a job that ends meanwhile is in both lists, and not in neither.
+    unfinished = await _find_unfinished(db, values)
     events = list(map(_event_of, await fetch_async(db, _EVENTS, values)))
 
     # No wanted event lies before the push, or before the oldest that the limit lets through.
     starts = [since, _time_in(job), events[0].ended_at if len(events) == limit else None]
     values["since"] = time_text("since", max(filter(None, starts), default=None))
-    return History(events, list(map(_gap_of, await fetch_async(db, _GAPS, values))))
+    return History(events, list(map(_gap_of, await fetch_async(db, _GAPS, values))), unfinished)
 
 
 history = blocking(history_async)
+
+
+async def _find_unfinished(db: Any, values: Values) -> list[UnfinishedJob] | None:
+    if not await fetch_truth(db, _MAY_LIST, {}):
+        return None
+    conditions = [sql for name, sql in _CONDITIONS.items() if values[name] is not None]
+    rows = await fetch_async(db, _UNFINISHED.format(conditions=" AND ".join(conditions)), values)
+    return list(map(_unfinished_of, rows))
 
 
 def _time_in(job: UUID | None) -> datetime | None:
@@ -140,7 +192,20 @@ def _event_of(row: Any) -> JobEvent:
     columns["message_id"] = UUID(columns["message_id"])
     for name in ("pushed_at", "popped_at", "ended_at"):
         columns[name] = in_utc(columns[name])
+    columns["summary"] = _first_line(columns["detail"])
     return JobEvent(**{field.name: columns[field.name] for field in fields(JobEvent)})
+
+
+def _unfinished_of(row: Any) -> UnfinishedJob:
+    columns = json.loads(row[0])
+    columns["message_id"] = UUID(columns["message_id"])
+    for name in ("pushed_at", "visible_at"):
+        columns[name] = in_utc(columns[name])
+    return UnfinishedJob(**columns, summary=_first_line(columns["last_error"]))
+
+
+def _first_line(text: str | None) -> str | None:
+    return None if text is None else text.lstrip().partition("\n")[0].rstrip()
 
 
 def _gap_of(row: Any) -> HistoryGap:

@@ -58,6 +58,30 @@ def test_each_way_of_pushing(db, queue):
     ]
 
 
+@pytest.mark.parametrize("db", [_db, connection], ids=["psycopg", "django"])
+def test_a_batch_has_mixed_priorities(db, queue):
+    typed = Queue(queue, retry_limit=1)
+    typed.push_batch(db, [1, 2, 3], headers=[{"h": 1}, None, [3]], priority=[-1, Plan.PAID, None])
+    push_batch(db, queue, iter([b"a", b"b"]), priority=iter([2, 3]))
+    assert push_batch(db, queue, [], priority=[]) == []
+    for wrong in [1], [1, 2, 3], [1, 101], {1, 2}:
+        with pytest.raises(ValueError, match="priority"):
+            push_batch(db, queue, [1, 2], priority=wrong)
+    for flow in None, uuid.uuid4():
+        with pytest.raises(ValueError, match="priority"):
+            push(db, queue, 1, priority=[1], flow=flow)
+    with pytest.raises(Exception, match="headers"):
+        push_batch(db, queue, [1], headers=[None, None], priority=[1])
+    assert drained(queue) == [
+        (2, 7, None),
+        (b"b", 3, None),
+        (b"a", 2, None),
+        (3, 0, [3]),
+        (1, -1, {"h": 1}),
+    ]
+    assert sql("SELECT options FROM qlog.qlog_queues WHERE queue = %s", queue) == [(typed.options,)]
+
+
 def test_a_group_has_mixed_priorities_and_a_refusal_fails_only_its_own_push(queue):
     qlog_pg.ensure_queue(_db, f"{queue}.numbered", numbered=True)
 
@@ -77,12 +101,15 @@ def test_members_and_follow_ups(queue):
         push(db, queue, "plain", flow=flow)
         push(db, queue, "one", flow=flow, headers={"h": 2}, priority=1)
         push_batch(db, queue, ["a", "b"], flow=flow, priority=2)
+        push_batch(db, queue, ["c", "d"], flow=flow, priority=[-1, 3])
     member = {"qlog_flow": str(flow)}
     assert drained(queue) == [
+        ("d", 3, member),
         ("a", 2, member),
         ("b", 2, member),
         ("one", 1, {"h": 2, **member}),
         ("plain", 0, member),
+        ("c", -1, member),
         ("end", -3, {"h": 1, "qlog_after_flow": str(flow)}),
     ]
 

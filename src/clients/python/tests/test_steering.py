@@ -70,7 +70,7 @@ def test_each_function_with_a_name_that_looks_like_a_value(library, queue):
             return await result if inspect.isawaitable(result) else result
 
         assert await call("ensure_queue", lease=timedelta(minutes=2), ordered=True, delay=None)
-        assert not await call("ensure_queue", retry_limit=7, ordered=None)
+        assert not await call("ensure_queue", {"retry_limit": 7, "ordered": True}, ordered=None)
         assert options_of(queue) == {"lease": "120 s", "retry_limit": 7}
 
         first, second = await call("push_batch", [1, {"n": 2}], headers=[None, {"a": 1}])
@@ -102,6 +102,7 @@ def test_each_function_with_a_name_that_looks_like_a_value(library, queue):
         dead, redriven = past.events
         assert (dead.outcome, dead.detail, redriven.outcome) == ("dead", "no", "redriven")
         assert (dead.queue, dead.message_id, past.complete) == (queue, third, True)
+        assert [(job.message_id, job.state) for job in past.unfinished] == [(third, "ready")]
         assert await call("history", partition=7, since=dead.pushed_at) == past
         assert (await call("history", partition=7, limit=1)).events == [redriven]
         assert (await call("history", third, until=redriven.ended_at)).events == [dead]
@@ -129,6 +130,17 @@ def test_each_function_with_a_name_that_looks_like_a_value(library, queue):
         asyncio.run(main()) if "async" in library else run_blocking(main())
     finally:
         sql("SELECT qlog.queue_drop(%s, true)", queue)
+
+
+def test_the_options_of_ensure_queue_may_be_a_dict():
+    queue, options = f"q{uuid.uuid4().hex}", {"group": "billing", "retry_limit": 2}
+    assert qlog_pg.ensure_queue(_db, queue, options)
+    assert not qlog_pg.ensure_queue(_db, queue, options={"group": "mail", "start_at": "new"})
+    groups = "SELECT consumer_group FROM qlog.qlog_stat_consumer_groups WHERE queue = %s ORDER BY 1"
+    assert sql(groups, queue) == [("billing",), ("mail",)]
+    assert options == {"group": "billing", "retry_limit": 2}
+    with pytest.raises(TypeError, match="options must be a dict, not 'billing'"):
+        qlog_pg.ensure_queue(_db, queue, "billing")
 
 
 @pytest.mark.parametrize("library", ["psycopg", "psycopg async"])

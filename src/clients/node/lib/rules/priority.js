@@ -28,6 +28,31 @@ function checkPriority(priority) {
 }
 
 /**
+ * Is it meant as a priority for each message of a batch?
+ * @param {any} priority
+ * @returns {priority is Iterable<unknown>}
+ */
+function isList(priority) {
+  return typeof priority === 'object' && Symbol.iterator in Object(priority);
+}
+
+/**
+ * Takes one priority for all messages, or one for each. Returns null if all have the default.
+ * @param {unknown} priority
+ * @param {number} count
+ * @returns {(number | null)[] | null}
+ */
+function checkPriorities(priority, count) {
+  const each = isList(priority)
+    ? Array.from(priority, checkPriority)
+    : Array(count).fill(checkPriority(priority));
+  if (each.length !== count) {
+    throw refusal(`priority has ${each.length} elements, but there are ${count} payloads`);
+  }
+  return each.some(Boolean) ? each : null;
+}
+
+/**
  * Takes and returns JSON. Headers that come from outside must not make a job urgent.
  * @param {string} headers
  */
@@ -72,4 +97,12 @@ function withoutPriority(headers) {
   return own.length > 0 ? Object.fromEntries(own) : null;
 }
 
-module.exports = { checkHeaders, checkPriority, priorityOf, withPriority, withoutPriority };
+module.exports = {
+  checkHeaders,
+  checkPriorities,
+  checkPriority,
+  isList,
+  priorityOf,
+  withPriority,
+  withoutPriority,
+};

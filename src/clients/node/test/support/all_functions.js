@@ -57,10 +57,10 @@ async function checkAllFunctions(orm, transaction) {
   const status = await qlog.jobWait(orm, queue, id);
   assert.deepEqual([status.state, status.result, status.attempt], ['done', json, 1]);
   assert(status.finished_at instanceof Date);
-  const { events, complete } = await qlog.history(orm, queue, id);
+  const { events, unfinished, complete } = await qlog.history(orm, queue, id);
   assert.deepEqual(
-    [events.map((each) => [each.outcome, each.ended_at instanceof Date]), complete],
-    [[['acked', true]], true],
+    [events.map((each) => [each.outcome, each.ended_at instanceof Date]), unfinished, complete],
+    [[['acked', true]], [], true],
   );
   assert.equal((await qlog.history(orm, queue, { dedupId: '{"d"}' })).events.length, 1);
   assert.deepEqual(await qlog.flowMembers(orm, flow), [

@@ -65,6 +65,7 @@ export async function wrong(): Promise<void> {
   await ensureQueue(db, 'mails', { group: 'billing', lease: '1 h' });
   await ensureQueue(db, 'mails', { history: false });
   (await history(db, mails, { dedupId: 7, limit: 1 })).events[0].ended_at.getTime();
+  (await history(db, mails, { partition: 7 })).unfinished?.[0].summary?.trim();
   // @ts-expect-error: It needs an id, a dedup id or a partition.
   await history(db, mails, { limit: 1 });
   // @ts-expect-error: The group is an option.

@@ -2,6 +2,7 @@
 
 import json
 import operator
+from collections.abc import Iterable, Mapping, Set
 from typing import Any
 
 PRIORITY_MAX = 100
@@ -19,6 +20,11 @@ def is_priority(value: object) -> bool:
     return type(value) is int and abs(value) <= PRIORITY_MAX
 
 
+def is_list(priority: object) -> bool:
+    """Is it meant as a priority for each message of a batch?"""
+    return isinstance(priority, Iterable) and not isinstance(priority, (str, bytes, Mapping, Set))
+
+
 def check_priority(priority: Any) -> int | None:
     """Return None for the default, which needs no header and no new server."""
     if priority is None:
@@ -31,6 +37,17 @@ def check_priority(priority: Any) -> int | None:
             f"priority must be a whole number from -100 to 100, not {priority!r:.50}"
         )
     return number or None
+
+
+def check_priorities(priority: Any, count: int) -> list[int | None] | None:
+    """Take one priority for all messages, or one for each. Return None if all have the default."""
+    if is_list(priority):
+        each = list(map(check_priority, priority))
+    else:
+        each = [check_priority(priority)] * count
+    if len(each) != count:
+        raise _InvalidPriority(f"priority has {len(each)} elements, but there are {count} payloads")
+    return each if any(each) else None
 
 
 def check_headers(headers: str) -> str:
