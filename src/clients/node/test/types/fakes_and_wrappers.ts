@@ -51,7 +51,10 @@ for (const each of Object.values(handlers)) {
 }
 export const runner = new qlog.Runner({}, handlers);
 
-// A whole job that a test has made may lack waitForAny.
-declare const ofRelease: Omit<qlog.RunnerJob<number>, 'waitForAny'>;
+// A whole job that a test has made may lack waitForAny and its priority.
+declare const ofRelease: Omit<qlog.RunnerJob<number>, 'waitForAny' | 'priority'>;
 export const whole: qlog.RunnerJob<number> = ofRelease;
+export const plain: qlog.Job<number> = ofRelease;
+// @ts-expect-error: In a runner's job, the priority is known to be a number.
+export const exact = (each: qlog.LongJob) => each.priority.trim();
 export const kind: 'sleep' | 'event' | null | undefined = status.wait_kind;

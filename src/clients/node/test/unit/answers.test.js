@@ -57,6 +57,12 @@ test('a snooze keeps its delay, whatever else has happened', () => {
   assert.equal(answer(new Snooze('1 h'), facts), 'release snooze 1 h');
 });
 
+test('a snooze for ever pauses its partition, in each spelling', () => {
+  for (const delay of ['infinity', 'Infinity', Infinity]) {
+    assert.equal(answer(new Snooze(delay)), 'release pause');
+  }
+});
+
 test('a conflict is left to the server, also from below an ORM', () => {
   for (const code of ['40001', '40P01', '55P03', '53100', '53200']) {
     for (const error of [withCode(code), new Error('query failed', { cause: withCode(code) })]) {
