@@ -157,8 +157,8 @@ history_add_expired(void *context, QcPastVisitor consider, void *search)
 			.dedup = qc_past_dedup(&row->message), .group = {(const uint8 *) row->group.text, row->group.len},
 			.partition = qlog_event_str(row->partition.text, row->partition.len)};
 
-		/* A delivery may have outlasted the time to live, and its failure must come first. */
-		event.at = Min(Max(row->message.expires_at, row->visible_at), qlog_now());
+		/* The push or an attempt may have outlasted the time to live, and must come first. */
+		event.at = row->attempt == 0 ? Max(row->message.expires_at, row->visible_at) : qlog_now();
 		memcpy(event.id, row->message.id, QC_ID_SIZE);
 		consider(search, &event);
 	}

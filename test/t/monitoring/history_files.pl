@@ -143,6 +143,14 @@ $node->start;
 $node->psql('postgres', 'select qlog_finish_move()');
 is($node->sql('select count(*) from queue_history()'), 0, 'after the loss of the directory, new queues do not get the rows of the old ones');
 
+$node->sql(q{select queue_push('late', '1', ttl => '30 min')});
+my $lease = $node->sql(q{select lease_id from queue_pop('late', lease => '1 h')});
+my $late = q{select string_agg(outcome, ', ') from queue_history('late', partition => '')};
+advance('31 min');
+is($node->sql($late), '', 'a running job has not expired');
+$node->sql("select queue_nack($lease)");
+is($node->sql($late), 'failed, expired', 'an expiry that no pop has reached follows the failure that outlasted it');
+
 $node->sql(q{alter system set qlog.history_max_size = 0; select pg_reload_conf()});
 advance('1 min');
 job('not wanted', 'ack');
