@@ -95,6 +95,17 @@ $node->sql("select queue_grant('$queue', 'worker', 'pop')");
 is(work("job_keep_steps($lease, $ids[0])", "set local role worker; select job_ack($lease, $ids[0], '7'::text)"), '', 'it can be tried again, and keep its steps');
 is($node->sql("select attempt, result from job_outcomes where queue = '$queue'"), '1|7', 'with its outcome');
 
+# An expiry costs only the first message of a key an attempt. A late answer must not give the others a second one back.
+($lease, @ids) = leased(2, key => q{'k'});
+$node->sql("select queue_nack($lease, array[$ids[1]], '0'); select queue_release($lease)");
+my $attempts = "select string_agg(attempt::text, ' ' order by position) from qlog_messages where queue = '$queue'";
+$lease = $node->sql("select min(lease_id) from queue_pop('$queue', 2)");
+is($node->sql($attempts), '1 2', 'the second message of a key runs for the second time');
+expire($lease);
+is(work("queue_ack($lease)"), 2, 'and is acknowledged late');
+$node->poll_sql("select count(*) = 2 from queue_history('$queue', outcomes => '{acked}')");
+is($node->sql("select attempt from queue_history('$queue', $ids[1], outcomes => '{acked}')"), 2, 'in its second attempt');
+
 # The hint.
 ($lease) = expired(1);
 retake();
