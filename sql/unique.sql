@@ -260,6 +260,40 @@ SELECT pg_temp.push('u5', 15, 'j') \gset
 SELECT pg_temp.rows('u5');
 SELECT queue_drop('u5');
 
+-- A letter that is redriven and finished does not hide a later message with its id: that one is kept, or replaced.
+CREATE FUNCTION pg_temp.redriven(q text, until text, groups int, letters int) RETURNS SETOF text LANGUAGE sql AS $$
+	SELECT format('SELECT FROM queue_create(%L, %L)', q, json_build_object('dedup_until', until))
+	UNION ALL SELECT format('SELECT FROM queue_subscribe(%L, ''g'')', q) WHERE groups = 2
+	UNION ALL SELECT s FROM generate_series(1, letters), unnest(ARRAY[
+		format('SELECT FROM pg_temp.push(%L, 1, how => ''replace'')', q),
+		CASE groups WHEN 2 THEN format('SELECT FROM pg_temp.drain(%L, ''g'')', q) ELSE 'SELECT' END,
+		format('SELECT FROM queue_pop(%L), queue_reject(lease_id)', q)]) s
+	UNION ALL VALUES (format('SELECT FROM pg_temp.push(%L, 2, how => ''replace'', delay => ''1 h'')', q)),
+		(format('SELECT FROM queue_redrive(%L)', q)), (format('SELECT FROM pg_temp.drain(%L)', q)) $$;
+\set ECHO none
+SELECT pg_temp.redriven(concat_ws(' ', 'hid', until, groups, letters), until, groups, letters)
+FROM unnest('{done,window}'::text[]) until, generate_series(1, 2) groups, unnest('{1,3}'::int[]) letters \gexec
+\set ECHO all
+CREATE TEMP TABLE hid AS SELECT queue FROM qlog_queues WHERE queue LIKE 'hid %' ORDER BY 1;
+SELECT count(pg_temp.push(queue, 3)) FROM hid;
+SELECT queue, pg_temp.rows(queue) FROM hid;
+SELECT count(pg_temp.push(queue, 4, how => 'replace', delay => '1 h')) FROM hid;
+SELECT queue, pg_temp.rows(queue) FROM hid;
+SELECT count(queue_drop(queue)) FROM hid;
+
+-- Of two redriven jobs that run at once and push their next run, one gets through.
+SELECT queue_create('chain', '{"dedup_until": "done"}');
+SELECT pg_temp.push('chain', 1) \gset
+SELECT queue_reject(lease_id) FROM queue_pop('chain');
+SELECT pg_temp.push('chain', 2) \gset
+SELECT queue_reject(lease_id) FROM queue_pop('chain');
+SELECT queue_redrive('chain');
+SELECT lease_id AS older FROM queue_pop('chain') \gset
+SELECT lease_id AS newer FROM queue_pop('chain') \gset
+SELECT queue_ack(:newer), pg_temp.push('chain', 3) IS NOT NULL;
+SELECT queue_ack(:older), pg_temp.push('chain', 4) IS NOT NULL;
+SELECT pg_temp.rows('chain'), queue_drop('chain');
+
 -- It all works in the transaction that creates the queue.
 BEGIN;
 SELECT queue_create('u new', '{"dedup_until": "done"}');

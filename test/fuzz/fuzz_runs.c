@@ -64,7 +64,7 @@ one_directory(unsigned mode, uint8_t *bytes, size_t len)
 	{
 		QcDedupKey	key = {.word[0] = i << 61};
 
-		status = qc_dedup_find(&files, key, 0, 1000, 1000, &twin, &err);
+		status = qc_dedup_find(&files, key, 0, 1000, 1000, NULL, &twin, &err);
 		FUZZ_CHECK(status == QC_DAMAGED || (status == QC_OK && twin.verdict == QC_DEDUP_VOID));
 	}
 	while ((status = qc_runs_work(&files, QC_RUNS_SAMPLE_US, &err)) != QC_END)

@@ -282,7 +282,7 @@ node_find_twin(Node *node, uint64_t queue, uint32_t id, QcDedupTwin *twin)
 {
 	QcDedupFiles files = {.st = node->m.st, .io = node->files.io};
 	QcStatus	status = qc_dedup_find(&files, sim_dedup_key(files.st, CLUSTER_PARTITION(queue), id), 0, node->cluster->w->now,
-									   QC_HOUR, twin, &node->err);
+									   QC_HOUR, NULL, twin, &node->err);
 
 	qc_dedup_close(&files);
 	return node_ok(node, status, "look up a dedup id");

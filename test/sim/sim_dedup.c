@@ -141,7 +141,7 @@ look_up(SimProc *p, const SimTarget *target, QcDedupVerdict *verdict)
 	QcDedupTwin twin;
 	const QcQueue *queue;
 
-	for (int steps = 0; qc_dedup_find(files_of(p), key, 0, w->now, lookup.window, &twin, &p->err) != QC_OK; steps++)
+	for (int steps = 0; qc_dedup_find(files_of(p), key, 0, w->now, lookup.window, NULL, &twin, &p->err) != QC_OK; steps++)
 	{
 		if (!is_mendable(p, "looking up a dedup id") || !take_step(p, qc_runs_mend))
 			return false;

@@ -36,7 +36,7 @@ find(uint64_t partition, uint32_t n)
 	QcDedupFiles files = {.st = m.st};
 	QcDedupTwin twin;
 
-	CHECK_U64(qc_dedup_find(&files, key_of(partition, n), 0, m.now, WINDOW, &twin, &m.err), QC_OK);
+	CHECK_U64(qc_dedup_find(&files, key_of(partition, n), 0, m.now, WINDOW, NULL, &twin, &m.err), QC_OK);
 	return twin;
 }
 
@@ -192,6 +192,36 @@ test_lingering(void)
 	finish_all(1);
 	CHECK(find(Q1_PARTITION, 1).met_void);
 	CHECK_U64(find(Q1_PARTITION, 1).verdict, QC_DEDUP_VOID);
+	machine_end(&m);
+}
+
+/* A second lookup finds the unfinished message behind those that are finished or passed. */
+static void
+test_unfinished(void)
+{
+	QcDedupFiles files;
+	QcDedupPassed passed = {0};
+	QcDedupTwin twin;
+
+	begin();
+	files = (QcDedupFiles) {.st = m.st};
+	for (int i = 0; i < 3; i++)
+	{
+		machine_go_on(&m, 1000);
+		machine_settle(&m, push(1, 1), true);
+		if (i == 0)
+			finish_all(1);
+	}
+	for (uint64_t position = 2; position > 0; position--)
+	{
+		CHECK_U64(qc_dedup_find(&files, key_of(Q1_PARTITION, 1), 0, m.now, WINDOW, &passed, &twin, &m.err), QC_OK);
+		CHECK_U64(twin.verdict, QC_DEDUP_TAKEN);
+		CHECK_U64(twin.cell.position, position);
+		memcpy(passed.ids[passed.count++], twin.cell.id, QC_ID_SIZE);
+	}
+	CHECK_U64(qc_dedup_find(&files, key_of(Q1_PARTITION, 1), 0, m.now, WINDOW, &passed, &twin, &m.err), QC_OK);
+	CHECK_U64(twin.verdict, QC_DEDUP_VOID);
+	CHECK_U64(find(Q1_PARTITION, 1).cell.position, 2);
 	machine_end(&m);
 }
 
@@ -389,6 +419,7 @@ main(void)
 	UNIT_RUN(test_fate);
 	UNIT_RUN(test_window);
 	UNIT_RUN(test_lingering);
+	UNIT_RUN(test_unfinished);
 	UNIT_RUN(test_longer);
 	UNIT_RUN(test_window_of_caller);
 	UNIT_RUN(test_longer_unsettled);

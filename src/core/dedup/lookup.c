@@ -23,6 +23,9 @@ typedef struct Lookup
 	int64_t		now;
 	int64_t		window;
 	QcDedupTwin *twin;
+	const QcDedupPassed *passed;	/* NULL unless only unfinished messages are sought */
+	uint64_t	fresh;			/* the ring's head at the call */
+	uint32_t	depth;			/* cells that were passed although they count */
 } Lookup;
 
 /* Judge a position that is not stable by its own entry, which may be settled before earlier ones. */
@@ -144,9 +147,26 @@ qc_dedup_is_void(QcState *st, const QcDedupCell *cell, uint64_t number, int64_t 
 	return lookup_judge(st, &c, INT64_MAX) == QC_DEDUP_VOID;
 }
 
-/* Judge a cell of the key. Unless it is void, it replaces the answer. */
+/* Judge a cell that counts once more, as if it lingered. VOID means that the lookup passes it. */
 static QcDedupVerdict
-lookup_consider(const Lookup *lookup, const QcDedupCell *cell, uint64_t number, uint64_t seq)
+lookup_judge_unfinished(const Lookup *lookup, Case *c)
+{
+	QcState    *st = lookup->files->st;
+
+	for (uint32_t i = 0; i < lookup->passed->count; i++)
+	{
+		if (memcmp(c->cell->id, lookup->passed->ids[i], QC_ID_SIZE) == 0)
+			return QC_DEDUP_VOID;
+	}
+	if (c->lingers)
+		return QC_DEDUP_TAKEN;
+	c->lingers = true;
+	return lookup_judge_lingering(st, qc_partition_queue(st, c->cell->partition), qc_resident_by_id(st, c->cell->partition), c->cell);
+}
+
+/* Judge a cell of the key. Unless it is void or passed, it replaces the answer. */
+static QcDedupVerdict
+lookup_consider(Lookup *lookup, const QcDedupCell *cell, uint64_t number, uint64_t seq)
 {
 	QcState    *st = lookup->files->st;
 	Case		c = {.cell = cell, .age = lookup_age(st, cell, number, lookup->now), .now = lookup->now, .exact = true};
@@ -154,8 +174,17 @@ lookup_consider(const Lookup *lookup, const QcDedupCell *cell, uint64_t number, 
 	QcDedupVerdict own = verdict;
 	bool		counts;
 
+	if (verdict == QC_DEDUP_TAKEN && lookup->passed != NULL && number < lookup->fresh)
+	{
+		own = lookup_judge_unfinished(lookup, &c);
+
+		/* An id that is pushed again and again may have any number of finished messages. */
+		if (own == QC_DEDUP_VOID)
+			return ++lookup->depth < QC_DEDUP_DEPTH ? QC_DEDUP_PASSED : QC_DEDUP_FREED;
+	}
+
 	/* The caller's transaction may have shortened the window. For others, the cell still counts. */
-	if (verdict == QC_DEDUP_TAKEN && c.age >= lookup->window)
+	else if (verdict == QC_DEDUP_TAKEN && c.age >= lookup->window)
 		own = lookup_judge(st, &c, lookup->window);
 	counts = own == QC_DEDUP_TAKEN || own == QC_DEDUP_UNSETTLED;
 	if (verdict == QC_DEDUP_VOID)
@@ -167,7 +196,7 @@ lookup_consider(const Lookup *lookup, const QcDedupCell *cell, uint64_t number, 
 
 /* Search the ring. Void cells of the key are unlinked, or pushing and cancelling one id would grow its chain. */
 static QcDedupVerdict
-lookup_in_ring(const Lookup *lookup, uint64_t since)
+lookup_in_ring(Lookup *lookup, uint64_t since)
 {
 	QcState    *st = lookup->files->st;
 	uint64_t   *at = qc_dedup_bucket(st, lookup->key);
@@ -178,10 +207,10 @@ lookup_in_ring(const Lookup *lookup, uint64_t since)
 		QcDedupSlot *slot = qc_dedup_slot(st, *at);
 		QcDedupVerdict verdict;
 
-		if (!qc_dedup_same(slot->cell.key, lookup->key))
+		if (!qc_dedup_same(slot->cell.key, lookup->key) ||
+			(verdict = lookup_consider(lookup, &slot->cell, *at, slot->seq)) == QC_DEDUP_PASSED)
 			at = &slot->older;
-		else if ((verdict = lookup_consider(lookup, &slot->cell, *at, slot->seq)) == QC_DEDUP_VOID &&
-				 !QC_MUTATED(QC_MUTANT_VOID_HIDES_TWIN))
+		else if (verdict == QC_DEDUP_VOID && !QC_MUTATED(QC_MUTANT_VOID_HIDES_TWIN))
 			*at = slot->older;
 		else
 			return verdict;
@@ -217,7 +246,7 @@ qc_dedup_blame(QcDedupFiles *files, const QcDedupRun *run, QcStatus status)
  * the search must be repeated.
  */
 static QcStatus
-lookup_in_runs(const Lookup *lookup, uint64_t since, QcError *err)
+lookup_in_runs(Lookup *lookup, uint64_t since, QcError *err)
 {
 	QcDedupFiles *files = lookup->files;
 	QcDedupRun	runs[QC_RUNS_MAX];
@@ -243,6 +272,8 @@ lookup_in_runs(const Lookup *lookup, uint64_t since, QcError *err)
 				   (verdict = lookup_consider(lookup, &cells.at[cells.count], runs[n].end - 1, runs[n].seq)) == QC_DEDUP_ASLEEP)
 				status = qc_rouse_id(files->st, lookup->twin->cell.partition, err);
 			qc_dedup_lock(files, false);
+			if (verdict == QC_DEDUP_PASSED)
+				verdict = QC_DEDUP_VOID;
 		}
 	}
 	free(cells.at);
@@ -252,11 +283,11 @@ lookup_in_runs(const Lookup *lookup, uint64_t since, QcError *err)
 
 /* After each look at the runs, the cells that have come meanwhile are searched. They override its answer. */
 QcStatus
-qc_dedup_find(QcDedupFiles *files, QcDedupKey key, uint64_t since, int64_t now, int64_t window, QcDedupTwin *twin,
-			  QcError *err)
+qc_dedup_find(QcDedupFiles *files, QcDedupKey key, uint64_t since, int64_t now, int64_t window,
+			  const QcDedupPassed *passed, QcDedupTwin *twin, QcError *err)
 {
 	QcState    *st = files->st;
-	Lookup		lookup = {files, key, now, window, twin};
+	Lookup		lookup = {files, key, now, window, twin, passed, st->dedups.head, 0};
 	QcStatus	status = QC_OK;
 
 	/* The filter is far larger than the caches. Its line can arrive while the ring is searched. */
@@ -272,6 +303,7 @@ qc_dedup_find(QcDedupFiles *files, QcDedupKey key, uint64_t since, int64_t now, 
 		if (verdict == QC_DEDUP_ASLEEP)
 		{
 			since = 0;
+			lookup.depth = 0;
 			status = qc_rouse_id(st, twin->cell.partition, err);
 		}
 		else if (verdict != QC_DEDUP_VOID || st->dedups.tail <= since || !qc_dedup_filter_has(st, key))

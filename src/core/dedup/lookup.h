@@ -17,6 +17,8 @@
 #include "core/dedup/run_file.h"
 
 #define QC_DEDUP_LIST QC_DEDUP_NAME "/LIST"
+#define QC_DEDUP_DEPTH 16		/* so many cells of one key are kept in a run, and passed by a
+								 * lookup */
 
 typedef enum QcDedupVerdict
 {
@@ -24,7 +26,8 @@ typedef enum QcDedupVerdict
 	QC_DEDUP_TAKEN,
 	QC_DEDUP_UNSETTLED,			/* its entry may yet be rolled back */
 	QC_DEDUP_FREED,				/* neither it nor an older cell of the key counts */
-	QC_DEDUP_ASLEEP				/* only the rows of its partition could tell */
+	QC_DEDUP_ASLEEP,			/* only the rows of its partition could tell */
+	QC_DEDUP_PASSED				/* it counts, but this lookup seeks another */
 } QcDedupVerdict;
 
 /* The answer of a lookup. */
@@ -37,6 +40,13 @@ typedef struct QcDedupTwin
 	bool		met_void;		/* the lookup has passed a cell of the key that does not count */
 } QcDedupTwin;
 
+/* The messages that a lookup of an unfinished one leaves out. */
+typedef struct QcDedupPassed
+{
+	uint32_t	count;
+	uint8_t		ids[QC_DEDUP_DEPTH][QC_ID_SIZE];
+} QcDedupPassed;
+
 /*
  * May a cell be dropped? `number` is its number in the ring, or the last one of its run. The caller
  * holds the state lock.
@@ -48,11 +58,15 @@ extern bool qc_dedup_is_void(QcState *st, const QcDedupCell *cell, uint64_t numb
  * Cells with numbers below `since` are known to be void; pass 0, or the ring's head at an earlier
  * lookup that has found nothing.
  *
+ * A redrive gives its message a new cell, which may hide another unfinished message with the id. To find
+ * that, repeat the lookup in the same hold with `passed`. These messages are then left out, and so are
+ * finished ones, unless their cells have come meanwhile.
+ *
  * The caller holds the state lock exclusively. It may be released meanwhile, but the answer is that
  * of the hold in which the function returns. The errors are those of qc_run_read and of rousing.
  */
 extern QcStatus qc_dedup_find(QcDedupFiles *files, QcDedupKey key, uint64_t since, int64_t now, int64_t window,
-							  QcDedupTwin *twin, QcError *err);
+							  const QcDedupPassed *passed, QcDedupTwin *twin, QcError *err);
 
 /*
  * Reading a run has failed with this status. If that shows damage, mark the run for qc_runs_mend,

@@ -629,7 +629,7 @@ finish_spare_leased_twin(const QlogFinish *request, const QcPartition *partition
  * whether that was so. The caller holds the state lock exclusively, which the lookup may release.
  */
 static Verdict
-finish_judge_twin(Finisher *f, const QlogDedup *dedup, QlogFinish *request, QcClaimant *other)
+finish_judge_twin(Finisher *f, const QlogDedup *dedup, const QcDedupPassed *passed, QlogFinish *request, QcClaimant *other)
 {
 	QcDedupTwin twin;
 	QcPartition *partition = NULL;
@@ -640,7 +640,7 @@ finish_judge_twin(Finisher *f, const QlogDedup *dedup, QlogFinish *request, QcCl
 	/* Rousing may release the lock too, so the twin is then looked up again. */
 	while (partition == NULL)
 	{
-		qlog_dedup_twin(dedup, &twin);
+		qlog_dedup_twin_behind(dedup, passed, &twin);
 		if (twin.verdict != QC_DEDUP_TAKEN)
 			return twin.verdict == QC_DEDUP_VOID ? VERDICT_DONE : VERDICT_UNSETTLED;
 		partition = qc_resident_by_id(qlog_state, twin.cell.partition);
@@ -721,9 +721,11 @@ finish_claim_twins(Finisher *f)
 		Verdict		verdict;
 		QcClaimant	other = {0};
 		QlogPause	pause = {0};
+		QcDedupPassed passed;
 
 		if (!qlog_twin_get_replacer(i, &dedup))
 			continue;
+		qlog_dedup_pass_spent(&dedup, qlog_twin_is_spent, &passed);
 		request.queue = dedup.queue;
 		request.dedup = qc_past_dedup_of_hash(dedup.hash);
 		qlog_capture_reserve();
@@ -732,7 +734,7 @@ finish_claim_twins(Finisher *f)
 		{
 			CHECK_FOR_INTERRUPTS();
 			qlog_lock_state();
-			verdict = finish_judge_twin(f, &dedup, &request, &other);
+			verdict = finish_judge_twin(f, &dedup, &passed, &request, &other);
 			qlog_unlock_state();
 			if (verdict == VERDICT_NO_XID)
 				f->xid = GetTopTransactionId();

@@ -22,21 +22,6 @@
 
 /* ---- the dedup id of a deleted message ---- */
 
-/* Has any group of the queue had a dead letter? The caller holds the state lock. */
-static bool
-withdraw_had_letters(uint64 id)
-{
-	const QcQueue *queue = qc_queue_by_id(qlog_state, id);
-
-	for (const QcGroup *group = queue == NULL ? NULL : QC_AT(qlog_state, QcGroup, queue->groups); group != NULL;
-		 group = QC_AT(qlog_state, QcGroup, group->next))
-	{
-		if (group->dead_partition != 0)
-			return true;
-	}
-	return false;
-}
-
 /* Is the deleted copy worth a search? Only a message that has died leaves finished copies behind. Takes the state lock. */
 static bool
 withdraw_may_have_died(const QlogCopy *copy)
@@ -54,7 +39,7 @@ withdraw_may_have_died(const QlogCopy *copy)
 	if (copy->imported)
 		return true;
 	qlog_lock_state();
-	may = withdraw_had_letters(copy->queue);
+	may = qlog_dedup_may_be_shared(copy->queue);
 
 	/* The group of its letter may have been dropped since. Then the id still names the original. */
 	if (!may)

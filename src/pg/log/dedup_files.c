@@ -95,14 +95,14 @@ dedup_files_mend(int64 now)
 		qlog_report(ERROR, &err, "could not rebuild a damaged file of dedup ids");
 }
 
-void
-qlog_dedup_find(QcDedupKey key, uint64 since, int64 window, QcDedupTwin *twin)
+static void
+dedup_files_find(QcDedupKey key, uint64 since, int64 window, const QcDedupPassed *passed, QcDedupTwin *twin)
 {
 	for (bool told = false;; told = true)
 	{
 		QcError		err;
 		int64		now = qlog_now_looked();
-		QcStatus	status = qc_dedup_find(dedup_files_get(), key, since, now, window, twin, &err);
+		QcStatus	status = qc_dedup_find(dedup_files_get(), key, since, now, window, passed, twin, &err);
 		bool		mendable;
 
 		if (status == QC_OK)
@@ -119,6 +119,32 @@ qlog_dedup_find(QcDedupKey key, uint64 since, int64 window, QcDedupTwin *twin)
 		dedup_files_mend(now);
 		qlog_lock_state();
 	}
+}
+
+void
+qlog_dedup_find(QcDedupKey key, uint64 since, int64 window, QcDedupTwin *twin)
+{
+	dedup_files_find(key, since, window, NULL, twin);
+}
+
+void
+qlog_dedup_find_unfinished(QcDedupKey key, uint64 since, int64 window, const QcDedupPassed *passed, QcDedupTwin *twin)
+{
+	dedup_files_find(key, since, window, passed, twin);
+}
+
+bool
+qlog_dedup_may_be_shared(uint64 queue_id)
+{
+	const QcQueue *queue = qc_queue_by_id(qlog_state, queue_id);
+
+	for (const QcGroup *group = queue == NULL ? NULL : QC_AT(qlog_state, QcGroup, queue->groups); group != NULL;
+		 group = QC_AT(qlog_state, QcGroup, group->next))
+	{
+		if (group->dead_partition != 0)
+			return true;
+	}
+	return false;
 }
 
 QcStatus

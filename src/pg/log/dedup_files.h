@@ -21,6 +21,12 @@ extern void qlog_dedup_close(void);
  */
 extern void qlog_dedup_find(QcDedupKey key, uint64 since, int64 window, QcDedupTwin *twin);
 
+/* The same for the newest unfinished message but those that are passed. Call it in the hold in which that has returned. */
+extern void qlog_dedup_find_unfinished(QcDedupKey key, uint64 since, int64 window, const QcDedupPassed *passed, QcDedupTwin *twin);
+
+/* May a redriven letter share its id with another message? True if a group has had a dead letter. The caller holds the state lock. */
+extern bool qlog_dedup_may_be_shared(uint64 queue);
+
 /* Take one step towards room for n more cells in the ring. No lock is held. */
 extern QcStatus qlog_dedup_make_room(uint32 n, QcError *err);
 

@@ -48,6 +48,8 @@ typedef struct Look
 	QcDedupKey	key;
 	QcDedupTwin twin;
 	QcDedupClaimant other;
+	QcDedupPassed *passed;		/* twins that do not count; NULL to look at the newest alone */
+	bool		is_older;		/* the twin lies behind those */
 } Look;
 
 /* The claims of the pushes, and then those of PRE_COMMIT. They are not in the stage, because an abort must not read a temporary file. */
@@ -103,48 +105,6 @@ dedup_flush_twin(uint64 seq)
 
 /* ---- finding the twin ---- */
 
-/* Does the twin count only while it is unfinished? The transaction may have changed dedup_until. */
-static bool
-dedup_lingers(const QlogDedup *dedup, const QcDedupTwin *twin)
-{
-	return twin->lingers || dedup->window_us == QC_DEDUP_ENDLESS;
-}
-
-/*
- * Does the transaction delete the twin? One group's row may be only one of several copies, so where
- * the caller asks a QlogIsSpent, that decides. Within the window, a twin that a group has finished still counts.
- */
-static bool
-dedup_deletes_twin(const QlogDedup *dedup, const QcDedupTwin *twin)
-{
-	const QlogFinish *request;
-
-	if (!qlog_stage_deletes(dedup->queue, twin->cell.id))
-		return false;
-	if (dedup->on_duplicate == QLOG_DUPLICATE_REPLACE)
-		return true;
-	request = qlog_stage_newest_finish(dedup->queue, twin->cell.id);
-	return dedup_lingers(dedup, twin) ? request->group == QLOG_ALL_GROUPS : !request->keeps_id;
-}
-
-/* Look up a twin as qlog_dedup_twin does, by its key. Returns true if no cell counts, even for other transactions. */
-static bool
-dedup_find_twin(const QlogDedup *dedup, QcDedupKey key, QcDedupTwin *twin)
-{
-	qlog_dedup_find(key, dedup->since, dedup->window_us, twin);
-	if (twin->verdict != QC_DEDUP_TAKEN)
-		return twin->verdict == QC_DEDUP_VOID;
-	if (dedup_deletes_twin(dedup, twin) || memcmp(twin->cell.id, dedup->spent, QC_ID_SIZE) == 0 || (dedup->by_window && twin->lingers))
-		twin->verdict = QC_DEDUP_VOID;
-	return false;
-}
-
-void
-qlog_dedup_twin(const QlogDedup *dedup, QcDedupTwin *twin)
-{
-	(void) dedup_find_twin(dedup, qc_dedup_key(qlog_state, dedup->partition, dedup->hash), twin);
-}
-
 /*
  * Look for the twin of a push, and return false if another transaction may yet commit one. *dedup notes how far
  * that has ruled cells out. The caller holds the state lock exclusively, which may be released meanwhile.
@@ -156,8 +116,14 @@ dedup_is_decided(QlogDedup *dedup, Look *look)
 
 	look->key = qc_dedup_key(qlog_state, dedup->partition, dedup->hash);
 	look->other.term = QC_DEDUP_FOR_COMMIT;
-	if (dedup_find_twin(dedup, look->key, twin))
+	look->is_older = false;
+	if (qlog_dedup_newest(dedup, look->key, twin))
 		dedup->since = qlog_state->dedups.head;
+	else if (twin->verdict == QC_DEDUP_VOID && look->passed != NULL && !dedup->by_window && qlog_dedup_may_be_shared(dedup->queue))
+	{
+		look->is_older = true;
+		qlog_dedup_older(dedup, look->passed, twin);
+	}
 	if (twin->verdict == QC_DEDUP_TAKEN && dedup->on_duplicate == QLOG_DUPLICATE_REPLACE)
 		twin->verdict = QC_DEDUP_VOID;
 	return twin->verdict == QC_DEDUP_TAKEN ||
@@ -277,6 +243,7 @@ dedup_decide(QlogDedup *dedup, QlogIsSpent is_spent, Look *look)
 	uint8		unspent[QC_ID_SIZE] = {0};
 	bool		awaited = false;
 
+	look->passed->count = 0;
 	for (;;)
 	{
 		bool		decided = dedup_is_decided(dedup, look);
@@ -291,7 +258,7 @@ dedup_decide(QlogDedup *dedup, QlogIsSpent is_spent, Look *look)
 			return;
 		if (decided && dedup_await_locker(twin))
 			continue;
-		if (decided && !may_end && (!dedup_lingers(dedup, twin) || memcmp(twin->cell.id, unspent, QC_ID_SIZE) == 0))
+		if (decided && !may_end && (!qlog_dedup_lingers(dedup, twin) || memcmp(twin->cell.id, unspent, QC_ID_SIZE) == 0))
 			return;
 		qlog_unlock_state();
 		if (!decided)
@@ -300,7 +267,10 @@ dedup_decide(QlogDedup *dedup, QlogIsSpent is_spent, Look *look)
 			qlog_ended_await();
 		else if (is_spent(dedup->queue, &twin->cell))
 		{
-			memcpy(dedup->spent, twin->cell.id, QC_ID_SIZE);
+			if (look->is_older)
+				(void) qlog_dedup_pass(look->passed, twin);
+			else
+				memcpy(dedup->spent, twin->cell.id, QC_ID_SIZE);
 			qlog_stage.reuses_ids = true;
 		}
 		else
@@ -315,6 +285,7 @@ qlog_dedup_known(QlogDedup *dedup, QlogIsSpent is_spent, uint8 id[QC_ID_SIZE])
 {
 	const QlogDedup *mine = qlog_stage_find_dedup(dedup);
 	QcClaimant	me;
+	QcDedupPassed passed;
 	Look		look;
 
 	if (mine != NULL)
@@ -326,6 +297,7 @@ qlog_dedup_known(QlogDedup *dedup, QlogIsSpent is_spent, uint8 id[QC_ID_SIZE])
 		return true;
 	}
 	me = qlog_claimant();
+	look.passed = &passed;
 	qlog_lock_state();
 	dedup_decide(dedup, is_spent, &look);
 	if (look.twin.verdict == QC_DEDUP_TAKEN)
@@ -546,7 +518,8 @@ dedup_judge_duplicates(QlogIsSpent is_spent)
 	for (uint32 i = 0; i < qlog_stage.dedups.count; i++)
 	{
 		QlogDedup	dedup = *dedup_staged(i, false);
-		Look		look;
+		QcDedupPassed passed;
+		Look		look = {.passed = &passed};
 
 		if (!dedup.duplicate)
 			continue;

@@ -7,15 +7,7 @@
 #ifndef QLOG_XACT_DEDUP_H
 #define QLOG_XACT_DEDUP_H
 
-#include "pg/xact/stage.h"
-
-#include "core/dedup/lookup.h"
-
-/*
- * Is this lingering twin (core/dedup/lookup.h) as good as finished, although the state
- * does not show it? May read the message. No lock is held.
- */
-typedef bool (*QlogIsSpent) (uint64 queue, const QcDedupCell *twin);
+#include "pg/xact/twins.h"
 
 /*
  * Does a message of a committed transaction, or of this one, hold this dedup id in the partition? If so, its
@@ -26,9 +18,6 @@ extern bool qlog_dedup_known(QlogDedup *dedup, QlogIsSpent is_spent, uint8 id[QC
 
 /* Return a staged push with a dedup id. The rules of paged.h apply. */
 extern const QlogDedup *qlog_dedup_staged(uint32 number);
-
-/* Look up the twin of a push. The caller holds the state lock exclusively, which may be released meanwhile. */
-extern void qlog_dedup_twin(const QlogDedup *dedup, QcDedupTwin *twin);
 
 /*
  * Is this the one message that a repeated push would find? Others may carry its dedup id too: a
