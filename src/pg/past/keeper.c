@@ -64,7 +64,9 @@ keeper_names_lost_queue(QcPastInventory *inventory)
 static void
 keeper_forget_lost_queues(QlogDraft *draft)
 {
-	if (!qlog_allow_gap || !keeper_names_lost_queue(draft->inventory))
+	bool		gives_up = qlog_allow_gap || qlog_shared->refused_start.seq != 0;
+
+	if (!gives_up || !keeper_names_lost_queue(draft->inventory))
 		return;
 	while (draft->inventory->nfiles > 0)
 		qlog_draft_remove_file(draft, draft->inventory->files[0].number);

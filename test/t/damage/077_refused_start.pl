@@ -113,5 +113,18 @@ $node->stop;
 rename("$dir.lanes", "$dir/qlog/LANES") or die $!;
 $node->start;
 is(shown('b'), 'again', 'LANES is back');
+
+# The creation of the newest queue is given up. The next queue gets its id, and must not get its history.
+$node->sql(q{select queue_create('newest'); select queue_push('newest', '1')});
+$node->sql(q{select queue_reject(lease_id, reason => 'secret') from queue_pop('newest')});
+$node->poll_sql(q{select (select count(*) from queue_history('newest')) = 1 and buffered_bytes = 0 from qlog_stat_traces});
+$node->sql(q{select queue_push('a', '"later"', 'p'); checkpoint});
+$node->kill9_everything;
+my ($system_log) = grep { slurp_file($_) =~ /newest/ } glob "$dir/qlog/q*/*.qlog";
+QlogNode::patch($system_log, index(slurp_file($system_log), 'newest'), 'oldest');
+$node->start;
+$node->sql('select * from qlog_repair(NULL, false)');
+$node->sql(q{select queue_create('next')});
+is($node->sql(q{select count(*) from queue_history('next')}), 0, 'a queue does not get the history of one that was given up');
 $node->stop;
 done_testing();
