@@ -19,7 +19,14 @@ async function checkAllFunctions(orm, transaction) {
 
   await qlog.push(orm, after, 0, { deliverAt: later, dedupId: '[1]', headers: json });
   const [pushed] = await qlog.assertPushed(orm, after);
-  const expected = { partition: '', dedupId: '[1]', headers: json, payload: 0, deliverAt: later };
+  const expected = {
+    partition: '',
+    dedupId: '[1]',
+    headers: json,
+    priority: 0,
+    payload: 0,
+    deliverAt: later,
+  };
   assert.deepEqual(pushed, { ...expected, messageId: String(pushed.messageId) });
   assert.equal(await qlog.jobSend(orm, after, pushed.messageId, '[1]', json), 'sent');
   const [event] = await qlog.jobSteps(orm, after, pushed.messageId);
