@@ -41,6 +41,14 @@
 
 uint64		qlog_lease_of_handler;
 
+/* The room for the names in the copy of a lease. */
+typedef struct CopiedNames
+{
+	char		queue[QLOG_NAME_MAX];
+	uint8		event[QLOG_EVENT_NAMES];
+	uint8		partition[QC_PAST_NAME_MAX];
+} CopiedNames;
+
 /* A copy of a lease in the making. */
 typedef struct Copy
 {
@@ -172,11 +180,11 @@ lease_copy_named(Copy *copy, const QcLease *found)
 }
 
 /*
- * Copy the facts of a lease of this database, with its names going into `name`. A few
+ * Copy the facts of a lease of this database, with its names going into `names`. A few
  * messages are copied in the same hold. The caller holds the state lock exclusively.
  */
 static CopyResult
-lease_copy_first(Copy *copy, char *name)
+lease_copy_first(Copy *copy, CopiedNames *names)
 {
 	QlogLease  *lease = copy->lease;
 	QcLease    *found = qc_lease_by_id(qlog_state, lease->id);
@@ -189,10 +197,10 @@ lease_copy_first(Copy *copy, char *name)
 	if (queue->database != MyDatabaseId || queue->state == QC_QUEUE_DEAD)
 		return COPY_NO_LEASE;
 	lease->queue.id = queue->id;
-	memcpy(name, qc_name_at(qlog_state, queue->name), queue->name_len);
+	memcpy(names->queue, qc_name_at(qlog_state, queue->name), queue->name_len);
 	lease->queue_name.len = queue->name_len;
 	lease->group = QC_AT(qlog_state, QcGroup, found->group)->id;
-	lease->ending = qlog_event_of_lease(found, (uint8 *) name + QLOG_NAME_MAX);
+	qlog_event_of_lease(&lease->ending, found, names->event);
 	lease->taken = found->taken;
 	lease->held = found->nflights;
 	lease->has_acks = found->acked > 0;
@@ -203,6 +211,11 @@ lease_copy_first(Copy *copy, char *name)
 		lease_copy_named(copy, found);
 	else if (qlog_prefault_done(found->nflights))
 		lease->nlocs = qlog_lease_walk_small(found, lease_copy_flight, copy);
+	if (lease->nlocs > 0 && lease->locs[0].partition != queue->default_partition_id)
+	{
+		lease->known_partition = lease->locs[0].partition;
+		lease->known_name = qlog_event_copy_partition(lease->known_partition, names->partition);
+	}
 	return COPY_OK;
 }
 
@@ -265,18 +278,18 @@ static bool
 lease_look_at(uint64 id, bool read, const QlogLeasedId **named, uint32 nnamed, QlogLease *lease)
 {
 	Copy		copy = {.lease = lease, .locate = read, .whole = named == NULL, .nnamed = nnamed};
-	char	   *name = palloc(QLOG_NAME_MAX + QLOG_EVENT_NAMES);
+	CopiedNames *names = palloc(sizeof(CopiedNames));
 	CopyResult	result;
 
 	memset(lease, 0, sizeof(*lease));
 	lease->id = id;
-	lease->queue_name.text = name;
+	lease->queue_name.text = names->queue;
 	lease->named = named;
 	lease->locs = lease_allocate_locations(copy.whole ? QLOG_LEASE_SMALL : nnamed);
 	if (nnamed > 1)
 		qlog_prefault_lease(id, nnamed);
 	qlog_lock_state();
-	result = lease_copy_first(&copy, name);
+	result = lease_copy_first(&copy, names);
 	qlog_unlock_state();
 	if (result == COPY_NO_LEASE || !qlog_queue_by_id(lease->queue.id, &lease->queue))
 		return false;

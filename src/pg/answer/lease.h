@@ -30,6 +30,8 @@ typedef struct QlogLease
 	QlogLocation *locs;			/* its messages in the order of their delivery */
 	const QlogLeasedId **named; /* their ids, after a look by id */
 	QlogEvent	ending;			/* what the history says of its delivery, apart from the kind */
+	uint64		known_partition;	/* one whose name needs no further hold of the state lock, or 0 */
+	QcStr		known_name;
 } QlogLease;
 
 /* The lease whose handler is being called, or 0. Any look at its messages raises 55006, so that the function cannot answer it. */

@@ -38,34 +38,50 @@ answered_find_id(KnownIds *known, const QlogLocation *loc)
 	return known->next < known->end ? known->next++ : NULL;
 }
 
-/* Add the messages [loc, end) to the event. Only the name of a partition needs the state lock. */
+/* Find the names of the partitions of n messages. They are valid until the next call. Most leases need no hold of the state lock for that. */
 static void
-answered_add_slice(const QlogLease *lease, KnownIds *known, const QlogLocation *loc, const QlogLocation *end)
+answered_find_names(const QlogLease *lease, const QlogLocation *locs, uint32 n, QcStr *names)
 {
-	uint64		partition = lease->queue.default_partition;
-	QcStr		name = qlog_event_str("", 0);
-	bool		is_locked = false;
+	static uint8 room[SLICE * QC_PAST_NAME_MAX];
+	uint8	   *unused = room;
+	uint64		partition = lease->known_partition != 0 ? lease->known_partition : lease->queue.default_partition;
+	QcStr		name = lease->known_partition != 0 ? lease->known_name : qlog_event_str("", 0);
+	uint32		i = 0;
 
-	qlog_capture_reserve();
-	for (; loc < end; loc++)
+	for (; i < n && locs[i].partition == partition; i++)
+		names[i] = name;
+	if (i == n)
+		return;
+	qlog_lock_state_shared();
+	for (; i < n; i++)
 	{
-		const QlogLeasedId *message = answered_find_id(known, loc);
-
-		if (loc->partition != partition)
+		if (locs[i].partition != partition)
 		{
-			if (!is_locked)
-				qlog_lock_state_shared();
-			is_locked = true;
-			partition = loc->partition;
-			name = qlog_event_partition(qc_resident_by_id(qlog_state, partition));
+			partition = locs[i].partition;
+			name = qlog_event_copy_partition(partition, unused);
+			unused += name.len;
 		}
-		if (message != NULL)
-			qlog_capture_leased(message, name, loc->attempt);
-		else
-			qlog_capture_place(partition, name, loc->position, loc->attempt);
+		names[i] = name;
 	}
-	if (is_locked)
-		qlog_unlock_state();
+	qlog_unlock_state();
+}
+
+/* Add n messages to the event. */
+static void
+answered_add_slice(const QlogLease *lease, KnownIds *known, const QlogLocation *locs, uint32 n)
+{
+	QcStr		names[SLICE];
+
+	answered_find_names(lease, locs, n, names);
+	for (uint32 i = 0; i < n; i++)
+	{
+		const QlogLeasedId *message = answered_find_id(known, &locs[i]);
+
+		if (message != NULL)
+			qlog_capture_leased(message, names[i], locs[i].attempt);
+		else
+			qlog_capture_place(locs[i].partition, names[i], locs[i].position, locs[i].attempt);
+	}
 }
 
 void
@@ -84,5 +100,5 @@ qlog_lease_capture(const QlogLease *lease, QcPastKind kind, QcStr reason)
 	if (known.named == NULL && (cached = qlog_lease_ids_cached(lease->id)) != NULL)
 		known = (KnownIds) {NULL, cached->messages, cached->messages + cached->n};
 	for (uint32 at = 0; at < lease->nlocs; at += SLICE)
-		answered_add_slice(lease, &known, lease->locs + at, lease->locs + Min(at + SLICE, lease->nlocs));
+		answered_add_slice(lease, &known, lease->locs + at, Min(SLICE, lease->nlocs - at));
 }

@@ -25,36 +25,46 @@ typedef struct Leaving
 	QcStr		name;
 } Leaving;
 
-/* A late answer takes its messages into a lease of its own. That is no delivery, and has no time of a pop. */
-QlogEvent
-qlog_event_in_state(QcPastKind kind, const QcGroup *group, const QcLease *lease)
+/*
+ * Fill in the fields of an event that come from the state. A late answer takes its messages into a lease of its own. That is no
+ * delivery, and has no time of a pop.
+ */
+static inline void
+flights_describe(QlogEvent *event, const QcGroup *group, const QcLease *lease)
 {
 	const QlogConsumer *consumer = lease == NULL ? NULL : qlog_consumer_find(lease->consumer);
-	QlogEvent	event = {.kind = kind, .queue = qlog_recording_in_state(QC_AT(qlog_state, QcQueue, group->queue))};
 
 	qc_assert_locked(qlog_state);
-	event.group = qlog_event_str(qc_name_at(qlog_state, group->name), group->name_len);
+	event->queue = qlog_recording_in_state(QC_AT(qlog_state, QcQueue, group->queue));
+	event->group = qlog_event_str(qc_name_at(qlog_state, group->name), group->name_len);
 	if (lease != NULL)
-		event.lease = lease->id;
+		event->lease = lease->id;
 	if (lease != NULL && !lease->is_heir)
-		event.popped_at = lease->leased_at;
+		event->popped_at = lease->leased_at;
 	if (consumer != NULL)
 	{
-		event.role = consumer->role;
-		event.worker = qlog_event_str(consumer->application, (uint16) strlen(consumer->application));
+		event->role = consumer->role;
+		event->worker = qlog_event_str(consumer->application, (uint16) strlen(consumer->application));
 	}
-	return event;
 }
 
 QlogEvent
-qlog_event_of_lease(const QcLease *lease, uint8 names[QLOG_EVENT_NAMES])
+qlog_event_in_state(QcPastKind kind, const QcGroup *group, const QcLease *lease)
 {
-	QlogEvent	event = qlog_event_in_state(QC_PAST_ACKED, QC_AT(qlog_state, QcGroup, lease->group), lease);
+	QlogEvent	event = {.kind = kind};
 
-	event.group.bytes = memcpy(names, event.group.bytes, event.group.len);
-	if (event.worker.bytes != NULL)
-		event.worker.bytes = memcpy(names + event.group.len, event.worker.bytes, event.worker.len);
+	flights_describe(&event, group, lease);
 	return event;
+}
+
+void
+qlog_event_of_lease(QlogEvent *event, const QcLease *lease, uint8 names[QLOG_EVENT_NAMES])
+{
+	flights_describe(event, QC_AT(qlog_state, QcGroup, lease->group), lease);
+	if (event->group.len > 0)
+		event->group.bytes = memcpy(names + NAMEDATALEN, event->group.bytes, event->group.len);
+	if (event->worker.len > 0)
+		event->worker.bytes = memcpy(names, event->worker.bytes, NAMEDATALEN);
 }
 
 QcStr
@@ -62,6 +72,16 @@ qlog_event_partition(const QcPartition *partition)
 {
 	qc_assert_locked(qlog_state);
 	return partition == NULL ? (QcStr) {0} : qlog_event_str(qc_name_at(qlog_state, partition->name), partition->name_len);
+}
+
+QcStr
+qlog_event_copy_partition(uint64 id, uint8 *room)
+{
+	QcStr		name = qlog_event_partition(qc_resident_by_id(qlog_state, id));
+
+	if (name.len > 0)
+		name.bytes = memcpy(room, name.bytes, name.len);
+	return name;
 }
 
 void
@@ -88,10 +108,11 @@ qlog_capture_removal_in(QcPastKind kind, uint64 queue_id, QcStr group, uint64 jo
 	qlog_capture_removal(kind, recording, group, jobs);
 }
 
-static Leaving
-flights_leaving(const QcLease *lease, QcPastKind kind)
+static void
+flights_begin_leaving(Leaving *leaving, const QcLease *lease, QcPastKind kind)
 {
-	return (Leaving) {.lease = lease, .event = qlog_event_in_state(kind, QC_AT(qlog_state, QcGroup, lease->group), lease)};
+	*leaving = (Leaving) {.lease = lease, .event.kind = kind};
+	flights_describe(&leaving->event, QC_AT(qlog_state, QcGroup, lease->group), lease);
 }
 
 /* Record one flight. If a push has replaced its message during the lease, the job ends now. */
@@ -162,7 +183,7 @@ flights_begin_release(Leaving *leaving, const QcLease *lease, uint8 reason)
 		kind = QC_PAST_FAILED;
 	else if (reason == QC_RELEASE_HANDED_BACK)
 		kind = QC_PAST_POSTPONED;
-	*leaving = flights_leaving(lease, kind);
+	flights_begin_leaving(leaving, lease, kind);
 	return qlog_records_anything(leaving->event.queue) && !lease->is_heir;
 }
 
@@ -197,8 +218,9 @@ qlog_capture_put_back(const QcLease *lease, uint8 reason, const QcPutBackItem *i
 void
 qlog_capture_nack(const QcLease *lease, QcPastKind kind, bool is_listed, QcStr reason, const QcAckItem *ranges, uint32 n)
 {
-	Leaving		leaving = flights_leaving(lease, kind);
+	Leaving		leaving;
 
+	flights_begin_leaving(&leaving, lease, kind);
 	leaving.event.text = reason;
 	for (const QcAckItem *range = ranges; range < ranges + n && qlog_records_anything(leaving.event.queue); range++)
 	{

@@ -22,12 +22,15 @@ qlog_recording_in_state(const QcQueue *queue)
 /* Return an event in a group. With a lease of that group, the event ends its delivery. The strings lie in shared memory. */
 extern QlogEvent qlog_event_in_state(QcPastKind kind, const QcGroup *group, const QcLease *lease);
 
-/* Return the end of a lease's delivery, without its kind. Its strings are copied, so it outlasts the hold. */
+/* Describe the end of a lease's delivery in an event of zeros, without its kind. Its strings are copied, so it outlasts the hold. */
 #define QLOG_EVENT_NAMES (QC_PAST_NAME_MAX + NAMEDATALEN)
-extern QlogEvent qlog_event_of_lease(const QcLease *lease, uint8 names[QLOG_EVENT_NAMES]);
+extern void qlog_event_of_lease(QlogEvent *event, const QcLease *lease, uint8 names[QLOG_EVENT_NAMES]);
 
 /* Return the name of a partition, which lies in shared memory too. Without a partition it has no bytes. */
 extern QcStr qlog_event_partition(const QcPartition *partition);
+
+/* The same for the partition with this id. The name is copied into `room`, which has QC_PAST_NAME_MAX bytes. */
+extern QcStr qlog_event_copy_partition(uint64 id, uint8 *room);
 
 /* Add a message to the event that has begun. This needs no lock. */
 static inline void
