@@ -167,5 +167,12 @@ CALL anew('{"numbered": true}');
 CALL push('urgent:1');
 \echo :SQLSTATE
 
+-- Among many partitions with many priorities, the age of a group is that of its starving job.
+CALL anew();
+CALL push('starving:-100@last');
+SELECT clock_timestamp() AS after_its_push FROM pg_sleep(0.01) \gset
+SELECT count(queue_push('ranked', '1', n::text, priority => n % 200 - 99)) FROM pg_sleep(0.05), generate_series(1, 400) AS n;
+SELECT statement_timestamp() - oldest_unacked_age < :'after_its_push' FROM qlog_stat_consumer_groups WHERE queue = 'ranked';
+
 SELECT queue_drop('ranked', true);
 DROP PROCEDURE anew, push, work, travel;

@@ -99,7 +99,7 @@ stat_copy_group(const QcGroup *group, QlogStatGroup *row)
 		QC_AT(qlog_state, QcQueue, group->queue)->nappending > 0;
 }
 
-/* The few candidates of a partial search. They have been chosen for different reasons, so each is dated by itself. */
+/* The first few candidates of a partial search. They have been chosen for different reasons, so each is dated by itself. */
 typedef struct StatSample
 {
 	uint32		n;
@@ -110,9 +110,8 @@ typedef struct StatSample
 static void
 stat_note_sample(StatSample *sample, const QcCandidates *found)
 {
-	Assert(found->n <= lengthof(sample->locs));
-	sample->n = found->n;
-	for (uint32 i = 0; i < found->n; i++)
+	sample->n = Min(found->n, lengthof(sample->locs));
+	for (uint32 i = 0; i < sample->n; i++)
 	{
 		QcView		view = found->views[i];
 
@@ -143,6 +142,8 @@ qlog_stat_oldest(const QlogStatGroup *row, QlogAgeAllowance *allowance)
 	QcCandidates found;
 	StatSample	sample;
 	QlogAges	ages;
+	int64		oldest;
+	int64		of_sample;
 
 	if (row->lag == 0)
 		return PG_INT64_MAX;
@@ -155,11 +156,15 @@ qlog_stat_oldest(const QlogStatGroup *row, QlogAgeAllowance *allowance)
 		qc_view_oldest(qlog_state, group, &found);
 		if (found.is_partial)
 			stat_note_sample(&sample, &found);
-		else
+
+		/* Each priority may add a candidate, and these are too many to be read one by one. */
+		if (found.n > sample.n)
 			qlog_ages_note(&ages, QLOG_AGE_UNFINISHED, group, &found);
 	}
 	qlog_unlock_state();
-	return sample.n > 0 ? stat_oldest_of_sample(&sample) : qlog_ages_oldest(&ages);
+	oldest = qlog_ages_oldest(&ages);
+	of_sample = stat_oldest_of_sample(&sample);
+	return Min(oldest, of_sample);
 }
 
 int64
