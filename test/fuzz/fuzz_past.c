@@ -55,6 +55,39 @@ copy_row(void *context, const QcPastRow *row)
 	is_full = !qc_past_builder_add(&builder, row);
 }
 
+/* The rows of a block, and the sum of their times. */
+typedef struct Census
+{
+	uint64_t	rows;
+	uint64_t	times;
+} Census;
+
+static void
+count_event(void *context, const QcPastRow *event, uint32_t nrows)
+{
+	Census	   *census = context;
+
+	census->rows += nrows;
+	census->times += nrows * (uint64_t) event->at;
+}
+
+static void
+count_row(void *context, const QcPastRow *row)
+{
+	count_event(context, row, 1);
+}
+
+/* A skim agrees with a visit, also about where a block is malformed. */
+static void
+check_skim(const QcPastBlock *block)
+{
+	Census		visited = {0};
+	Census		skimmed = {0};
+
+	FUZZ_CHECK(qc_past_rows_visit(block, count_row, &visited) == qc_past_rows_skim(block, &(QcPastSkimmer) {.event = count_event, .context = &skimmed}));
+	FUZZ_CHECK(visited.rows == skimmed.rows && visited.times == skimmed.times);
+}
+
 static void
 check_rows(QcPastBlock block)
 {
@@ -64,6 +97,7 @@ check_rows(QcPastBlock block)
 
 	if (!qc_past_block_unpack(&block, room))
 		return;
+	check_skim(&block);
 	is_full = false;
 	builder.keeps_texts = true;
 	(void) qc_past_rows_visit(&block, copy_row, &digests[0]);
@@ -151,7 +185,8 @@ seed_rows(uint8_t first, uint8_t n)
 	for (uint8_t i = first; i < first + n; i++)
 	{
 		QcPastRow	row = {.kind = i % QC_PAST_KINDS, .flags = i % 8, .queue = 1, .at = 1000 + i, .popped_at = 900, .worker = name, .group = name,
-			.text = i & QC_PAST_HAD_TEXT ? name : (QcStr) {0}, .id = {1,[15] = i}, .dedup = i % 2, .attempt = i % 3, .partition = name};
+			.text = i & QC_PAST_HAD_TEXT ? name : (QcStr) {0}, .id = {1,[15] = i}, .dedup = i % 2, .attempt = i % 3, .partition = name,
+			.continues = n > QC_PAST_KINDS && i % 4 != 0};
 
 		FUZZ_CHECK(qc_past_builder_add(&builder, &row));
 	}

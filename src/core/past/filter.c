@@ -63,6 +63,7 @@ qc_past_filter_put(uint8_t *cells, uint32_t ncells, uint64_t file, const uint64_
 		uint8_t    *cell = cells + (size_t) qc_past_filter_place(ncells, *key) * QC_PAST_CELL_SIZE;
 		uint64_t	mixed = filter_mix(*key);
 
+#pragma GCC unroll 6
 		for (int i = 0; i < PROBES; i++, mixed >>= PROBE_BITS)
 			cell[filter_bit(mixed) / 8] |= (uint8_t) (1 << filter_bit(mixed) % 8);
 	}

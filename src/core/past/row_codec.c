@@ -238,6 +238,27 @@ codec_get_event(RowWalk *walk)
 		memcpy(&row->trace.context, context.bytes, context.len);
 }
 
+static void
+codec_begin_walk(RowWalk *walk, const QcPastBlock *block)
+{
+	assert(block->stored_len == block->body_len);
+	memset(walk, 0, offsetof(RowWalk, sources));
+	qc_reader_init(&walk->body, block->body, block->body_len);
+}
+
+/* Read the parts of a row that its flags announce. Returns the difference to the previous id. */
+static inline uint64_t
+codec_get_parts(RowWalk *walk, uint8_t parts)
+{
+	if (parts & HAS_EVENT)
+		codec_get_event(walk);
+	if (parts & HAS_PARTITION)
+		walk->row.partition = qc_varint_get_str(&walk->body, QC_PAST_NAME_MAX);
+	if (parts & HAS_ATTEMPT)
+		walk->row.attempt = (uint32_t) qc_varint_get(&walk->body);
+	return qc_varint_get_signed(&walk->body);
+}
+
 bool
 qc_past_rows_visit(const QcPastBlock *block, QcPastVisitor visit, void *context)
 {
@@ -246,22 +267,14 @@ qc_past_rows_visit(const QcPastBlock *block, QcPastVisitor visit, void *context)
 	QcReader	words;
 	uint64_t	id_head = 0;
 
-	assert(block->stored_len == block->body_len);
-	memset(&walk, 0, offsetof(RowWalk, sources));
-	qc_reader_init(&walk.body, block->body, block->body_len);
+	codec_begin_walk(&walk, block);
 	qc_reader_init(&words, block->words, 8 * (size_t) block->nwords);
 	while (qc_reader_left(&walk.body) > 0)
 	{
 		uint8_t		parts = *walk.body.at++;
 
 		row->continues = (parts & HAS_EVENT) == 0;
-		if (parts & HAS_EVENT)
-			codec_get_event(&walk);
-		if (parts & HAS_PARTITION)
-			row->partition = qc_varint_get_str(&walk.body, QC_PAST_NAME_MAX);
-		if (parts & HAS_ATTEMPT)
-			row->attempt = (uint32_t) qc_varint_get(&walk.body);
-		id_head += qc_varint_get_signed(&walk.body);
+		id_head += codec_get_parts(&walk, parts);
 		qc_store_u64(row->id, __builtin_bswap64(id_head));
 		qc_store_u64(row->id + 8, qc_get_u64(&words));
 		row->dedup = (parts & HAS_DEDUP) ? qc_get_u64(&words) : 0;
@@ -270,4 +283,34 @@ qc_past_rows_visit(const QcPastBlock *block, QcPastVisitor visit, void *context)
 		visit(context, row);
 	}
 	return qc_reader_left(&words) == 0;
+}
+
+bool
+qc_past_rows_skim(const QcPastBlock *block, const QcPastSkimmer *skimmer)
+{
+	RowWalk		walk;
+	uint32_t	nwords = 0;
+	uint32_t	nrows = 0;		/* of the event in walk.row */
+	bool		is_sound = true;
+
+	codec_begin_walk(&walk, block);
+	for (; qc_reader_left(&walk.body) > 0; nrows++)
+	{
+		uint8_t		parts = *walk.body.at++;
+
+		if ((parts & HAS_EVENT) && nrows > 0)
+		{
+			skimmer->event(skimmer->context, &walk.row, nrows);
+			nrows = 0;
+		}
+		(void) codec_get_parts(&walk, parts);
+		nwords += (parts & HAS_DEDUP) ? 2 : 1;
+		if (!(is_sound = !walk.body.bad && nwords <= block->nwords && walk.nsources > 0))
+			break;
+		if ((parts & HAS_PARTITION) && skimmer->partition != NULL)
+			skimmer->partition(skimmer->context, walk.row.partition);
+	}
+	if (nrows > 0)
+		skimmer->event(skimmer->context, &walk.row, nrows);
+	return is_sound && nwords == block->nwords;
 }

@@ -60,4 +60,15 @@ extern uint32_t qc_past_builder_finish(QcPastBuilder *builder, uint8_t *out);
 /* Visit the rows of an unpacked block. Returns false if it is malformed, after the rows before that place. */
 extern bool qc_past_rows_visit(const QcPastBlock *block, QcPastVisitor visit, void *context);
 
+/* Who skims a block. An event comes without the fields of a job. The keys of ids and dedup ids are the words of the block. */
+typedef struct QcPastSkimmer
+{
+	void		(*event) (void *context, const QcPastRow *event, uint32_t nrows);
+	void		(*partition) (void *context, QcStr name);	/* at each change; may be NULL */
+	void	   *context;
+} QcPastSkimmer;
+
+/* Like qc_past_rows_visit, but several times quicker if the events have many rows. */
+extern bool qc_past_rows_skim(const QcPastBlock *block, const QcPastSkimmer *skimmer);
+
 #endif							/* QC_PAST_ROW_CODEC_H */

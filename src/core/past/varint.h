@@ -44,6 +44,9 @@ qc_varint_get(QcReader *r)
 {
 	uint64_t	value = 0;
 
+	/* Most numbers have one byte. */
+	if (r->at < r->end && *r->at < 0x80)
+		return *r->at++;
 	for (unsigned shift = 0; shift < 64 && r->at < r->end; shift += 7)
 	{
 		uint8_t		byte = *r->at++;

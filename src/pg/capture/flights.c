@@ -111,7 +111,7 @@ qlog_capture_removal_in(QcPastKind kind, uint64 queue_id, QcStr group, uint64 jo
 static void
 flights_begin_leaving(Leaving *leaving, const QcLease *lease, QcPastKind kind)
 {
-	*leaving = (Leaving) {.lease = lease, .event.kind = kind};
+	*leaving = (Leaving) {.lease = lease,.event.kind = kind};
 	flights_describe(&leaving->event, QC_AT(qlog_state, QcGroup, lease->group), lease);
 }
 

@@ -89,6 +89,15 @@ qlog_filed_visit(QlogFiled *filed, uint32 number, QcPastVisitor visit, void *con
 }
 
 void
+qlog_filed_skim(QlogFiled *filed, uint32 number, const QcPastSkimmer *skimmer)
+{
+	QcPastBlock block;
+
+	if (qlog_filed_unpack(filed, number, &block) && !qc_past_rows_skim(&block, skimmer))
+		filed_note_damage(filed, number);
+}
+
+void
 qlog_filed_end(QlogFiled *filed, QcPastInventory *inventory)
 {
 	QcPastSeries series = filed->file->series;

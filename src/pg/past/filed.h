@@ -29,8 +29,9 @@ extern QlogFiled qlog_filed_read(const QcPastFile *file, uint32 from);
 /* Unpack a block. Its body is valid until the next call. Returns false if it is damaged after all. */
 extern bool qlog_filed_unpack(QlogFiled *filed, uint32 number, QcPastBlock *block);
 
-/* Visit the rows of a block. The visitor must not read another file. */
+/* Visit or skim the rows of a block. The visitor must not read another file. */
 extern void qlog_filed_visit(QlogFiled *filed, uint32 number, QcPastVisitor visit, void *context);
+extern void qlog_filed_skim(QlogFiled *filed, uint32 number, const QcPastSkimmer *skimmer);
 
 /* Free the blocks. If some were damaged, add their gap to an inventory. A missing text is no gap, because its row says so. */
 extern void qlog_filed_end(QlogFiled *filed, QcPastInventory *inventory);

@@ -28,45 +28,60 @@ typedef struct PastSurvey
 	uint64	   *keys;
 	Size		nkeys;
 	Size		room;
-	QcStr		partition;		/* of the previous row */
 	uint64		recent[RECENT_KEYS];
 } PastSurvey;
 
 /* ---- closing ---- */
 
+/* Add n keys, which the caller fills in. */
+static inline uint64 *
+summary_add_keys(PastSurvey *survey, Size n)
+{
+	if (survey->nkeys + n > survey->room)
+		survey->keys = repalloc_huge(survey->keys, (survey->room = 2 * (survey->nkeys + n)) * sizeof(uint64));
+	survey->nkeys += n;
+	return survey->keys + survey->nkeys - n;
+}
+
 /* Each key makes the filter larger, so one that many rows have is mostly noted once. */
-static void
+static inline void
 summary_note_common_key(PastSurvey *survey, uint64 key)
 {
 	if (survey->recent[key % RECENT_KEYS] != key)
-		survey->keys[survey->nkeys++] = survey->recent[key % RECENT_KEYS] = key;
+		*summary_add_keys(survey, 1) = survey->recent[key % RECENT_KEYS] = key;
 }
 
-/* QcPastVisitor: note the keys of a row. */
+/* For a QcPastSkimmer: note the kind and the keys of an event. */
 static void
-summary_note_row(void *context, const QcPastRow *row)
+summary_note_event(void *context, const QcPastRow *event, uint32 nrows)
 {
 	PastSurvey *survey = context;
 
-	/* A row has up to five keys. */
-	if (survey->nkeys + 5 > survey->room)
-		survey->keys = repalloc_huge(survey->keys, (survey->room *= 2) * sizeof(uint64));
-	if (!row->continues)
-	{
-		survey->kinds |= QC_PAST_BIT(row->kind) | ((row->flags & QC_PAST_TRACED) ? QC_PAST_HAS_TRACES : 0);
-		survey->queues |= qc_past_queue_bit(row->queue);
-		summary_note_common_key(survey, row->queue);
-		if (row->flags & QC_PAST_TRACED)
-			summary_note_common_key(survey, qc_past_key(row->trace.context.trace_id, QC_ID_SIZE));
-	}
-	survey->keys[survey->nkeys++] = qc_past_id_tail(row->id);
-	if (row->dedup != 0)
-		survey->keys[survey->nkeys++] = row->dedup;
+	(void) nrows;
+	survey->kinds |= QC_PAST_BIT(event->kind) | ((event->flags & QC_PAST_TRACED) ? QC_PAST_HAS_TRACES : 0);
+	survey->queues |= qc_past_queue_bit(event->queue);
+	summary_note_common_key(survey, event->queue);
+	if (event->flags & QC_PAST_TRACED)
+		summary_note_common_key(survey, qc_past_key(event->trace.context.trace_id, QC_ID_SIZE));
+}
 
-	/* The rows of a run point to the same name. */
-	if (row->partition.len > 0 && row->partition.bytes != survey->partition.bytes)
-		summary_note_common_key(survey, qc_past_key(row->partition.bytes, row->partition.len));
-	survey->partition = row->partition;
+static void
+summary_note_partition(void *context, QcStr name)
+{
+	if (name.len > 0)
+		summary_note_common_key(context, qc_past_key(name.bytes, name.len));
+}
+
+/* The words of a block are the keys of its ids and its dedup ids. */
+static void
+summary_note_block(PastSurvey *survey, QlogFiled *filed, uint32 number)
+{
+	const QcPastBlock *block = &filed->blocks[number];
+	uint64	   *keys = summary_add_keys(survey, block->nwords);
+
+	for (Size i = 0; i < block->nwords; i++)
+		keys[i] = qc_load_u64(block->words + 8 * i);
+	qlog_filed_skim(filed, number, &(QcPastSkimmer) {summary_note_event, summary_note_partition, survey});
 }
 
 static void
@@ -99,9 +114,8 @@ qlog_summary_close(QlogDraft *draft, QcPastFile *file)
 	{
 		file->oldest = Min(file->oldest, filed.blocks[i].oldest);
 		file->newest = Max(file->newest, filed.blocks[i].newest);
-		survey->partition = (QcStr) {0};
 		if (has_rows)
-			qlog_filed_visit(&filed, i, summary_note_row, survey);
+			summary_note_block(survey, &filed, i);
 	}
 	qlog_filed_end(&filed, draft->inventory);
 

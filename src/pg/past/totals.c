@@ -73,28 +73,40 @@ totals_place_of(QlogSum *sum, uint16 slot)
 	return place;
 }
 
-/* QcPastVisitor: count a row. An expired lease has had no answer, so its time does not count. */
+/* Count n further rows of the last event. */
+static void
+totals_add_to_event(QlogTotals *totals, uint32 n)
+{
+	if (totals->last == NULL)
+		return;
+	totals->last->tally.counts[totals->last_counts[0]].count += n;
+	if (totals->last_counts[1] != NO_COUNT)
+		totals->last->tally.counts[totals->last_counts[1]].count += n;
+}
+
+/* For a QcPastSkimmer: count an event. An expired lease has had no answer, so its time does not count. */
+static void
+totals_add_event(void *context, const QcPastRow *event, uint32 nrows)
+{
+	QlogTotals *totals = context;
+	bool		is_answer = event->popped_at != 0 && event->kind != QC_PAST_LEASE_EXPIRED;
+
+	totals->last = (event->flags & QC_PAST_LISTED) ? totals_find(totals, event->at / USECS_PER_HOUR, event->queue, event->group) : NULL;
+	if (totals->last == NULL)
+		return;
+	totals->last_counts[0] = totals_place_of(totals->last, (uint16) qc_past_outcome(event->kind));
+	totals->last_counts[1] = is_answer ? totals_place_of(totals->last, qc_tally_bucket(event->at - event->popped_at)) : NO_COUNT;
+	totals_add_to_event(totals, nrows);
+}
+
+/* QcPastVisitor: count a row. */
 static void
 totals_add_row(void *context, const QcPastRow *row)
 {
-	QlogTotals *totals = context;
-
-	if (!row->continues)
-	{
-		bool		is_answer = row->popped_at != 0 && row->kind != QC_PAST_LEASE_EXPIRED;
-
-		totals->last = (row->flags & QC_PAST_LISTED) ? totals_find(totals, row->at / USECS_PER_HOUR, row->queue, row->group) : NULL;
-		if (totals->last != NULL)
-		{
-			totals->last_counts[0] = totals_place_of(totals->last, (uint16) qc_past_outcome(row->kind));
-			totals->last_counts[1] = is_answer ? totals_place_of(totals->last, qc_tally_bucket(row->at - row->popped_at)) : NO_COUNT;
-		}
-	}
-	if (totals->last == NULL)
-		return;
-	totals->last->tally.counts[totals->last_counts[0]].count++;
-	if (totals->last_counts[1] != NO_COUNT)
-		totals->last->tally.counts[totals->last_counts[1]].count++;
+	if (row->continues)
+		totals_add_to_event(context, 1);
+	else
+		totals_add_event(context, row, 1);
 }
 
 static void
@@ -158,7 +170,7 @@ qlog_totals_add_uncounted(QlogTotals *totals, QcPastInventory *inventory)
 			continue;
 		filed = qlog_filed_read(file, file->counted);
 		for (uint32 i = 0; i < filed.nblocks; i++)
-			qlog_filed_visit(&filed, i, totals_add_row, totals);
+			qlog_filed_skim(&filed, i, &(QcPastSkimmer) {.event = totals_add_event, .context = totals});
 		qlog_filed_end(&filed, inventory);
 	}
 }
