@@ -105,6 +105,16 @@ COMMIT;
 SELECT story(id) FROM unnest(ARRAY[:'a', :'b', :'c']::uuid[]) AS id;
 SELECT worker AS who_popped FROM queue_history('ends', :'a');
 
+-- Deletes override some of the rejects of several leases.
+SELECT count(queue_push('revised', to_json(n))) FROM generate_series(1, 12) AS n;
+CREATE TEMP TABLE popped AS SELECT lease_id, message_id, payload::text::int AS n FROM generate_series(1, 4) AS i, queue_pop('revised', 3 + 0 * i);
+BEGIN;
+SELECT sum(queue_reject(lease_id, ARRAY[message_id])) FROM (SELECT * FROM popped ORDER BY n * 5 % 12) AS shuffled;
+SELECT count(*) FROM queue_delete('revised', ARRAY(SELECT message_id FROM popped WHERE n % 4 > 0));
+COMMIT;
+SELECT outcome, array_agg(n ORDER BY n) FROM queue_history('revised') JOIN popped USING (message_id) GROUP BY 1 ORDER BY 1;
+SELECT queue_drop('revised', true);
+
 -- A late ack has no time of a pop. In an ordered partition, only the first message of a nack has failed.
 SELECT queue_push('lives', '1') AS late \gset
 SELECT lease_id FROM queue_pop('lives', lease => '1 ms') \gset

@@ -33,6 +33,12 @@ def cancel(db: Any, n: int, order: str) -> str:
     return for_each("PERFORM queue_delete('q', ARRAY[job.message_id])", order)
 
 
+def delete_rejected(db: Any, n: int) -> str:
+    db.execute(push(n))
+    db.execute(f"CREATE TABLE extra AS SELECT lease_id, message_id FROM generate_series(1, {n}) i, queue_pop('q', 1 + 0 * i)")
+    return "SELECT count(queue_reject(lease_id)) FROM extra; SELECT count(*) FROM queue_delete('q', ARRAY(SELECT message_id FROM extra))"
+
+
 def push_duplicates(db: Any, n: int) -> str:
     db.execute("""SELECT queue_drop('q'); SELECT queue_create('q', '{"dedup_window": "1 ms"}')""")
     db.execute(f"CREATE TABLE extra AS {push(n, ', dedup_id => i::text')}")
@@ -53,6 +59,7 @@ ROWS: dict[str, tuple[Prepare, int]] = {
     "late nack": (partial(answer_late, function="queue_nack"), 500),
     "cancel, in order": (partial(cancel, order="i"), 2000),
     "cancel, in random order": (partial(cancel, order="md5(i::text)"), 2000),
+    "reject and delete": (delete_rejected, 1000),
     "duplicate beyond the window": (push_duplicates, 1000),
     "empty pop under an old snapshot": (pop_under_old_snapshot, 500),
 }

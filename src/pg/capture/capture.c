@@ -40,6 +40,7 @@ static bool capture_empty_instant(Size len);
 alignas(8) static uint8 usual_rooms[2][USUAL_ROOM];
 static Pile held = {.bytes = usual_rooms[0], .room = USUAL_ROOM, .make_room = capture_grow_held};
 static Pile instant = {.bytes = usual_rooms[1], .room = USUAL_ROOM, .make_room = capture_empty_instant};
+static Size retracted_at;		/* the held record in which a reject was last taken back, or 0 */
 
 /* The event that has begun last: its pile, and the head and the strings of each of its records. */
 static Pile *pile;
@@ -307,25 +308,38 @@ qlog_capture_removal(QcPastKind kind, QlogRecording queue, QcStr group, uint64 j
 	qlog_capture_publish();
 }
 
+/* Take back a job of a record of rejects. Returns false if the record does not have it. */
+static bool
+capture_retract_in(QlogRecord *record, uint64 partition, uint64 position)
+{
+	Assert(!record->has_contexts);
+	for (Size run_at = record->runs_at; run_at < record->size;)
+	{
+		QlogRecordRun *run = (QlogRecordRun *) ((uint8 *) record + run_at);
+		QlogRecordJob *jobs = (QlogRecordJob *) ((uint8 *) run + qlog_record_jobs_at(run));
+
+		if (run->partition == partition && position - run->first < run->njobs)
+		{
+			jobs[position - run->first].dedup = QLOG_RETRACTED;
+			return true;
+		}
+		run_at += qlog_record_run_size(record, run);
+	}
+	return false;
+}
+
+/* Rejects are taken back in the order of their calls, so the search begins at the previous one, and goes round. */
 void
 qlog_capture_retract(uint64 lease, uint64 partition, uint64 position)
 {
-	for (Size at = 0; at < held.len; at += capture_record_at(&held, at)->size)
+	for (Size passed = 0; passed < held.len;)
 	{
-		QlogRecord *record = capture_record_at(&held, at);
+		QlogRecord *record = capture_record_at(&held, retracted_at);
 
-		if (record->kind != QC_PAST_REJECTED || record->lease != lease)
-			continue;
-		for (Size run_at = record->runs_at; run_at < record->size;)
-		{
-			QlogRecordRun *run = (QlogRecordRun *) ((uint8 *) record + run_at);
-			QlogRecordJob *jobs = (QlogRecordJob *) ((uint8 *) run + qlog_record_jobs_at(run));
-
-			Assert(!record->has_contexts);
-			if (run->partition == partition && position - run->first < run->njobs)
-				jobs[position - run->first].dedup = QLOG_RETRACTED;
-			run_at += qlog_record_run_size(record, run);
-		}
+		if (record->kind == QC_PAST_REJECTED && record->lease == lease && capture_retract_in(record, partition, position))
+			return;
+		passed += record->size;
+		retracted_at = (retracted_at + record->size) % held.len;
 	}
 }
 
@@ -347,7 +361,7 @@ qlog_capture_roll_back(SubTransactionId subxact)
 	{
 		held.len = held.last;
 		held.last -= capture_record_at(&held, held.last)->previous_size;
-		held.last_run = 0;
+		held.last_run = retracted_at = 0;
 	}
 }
 
@@ -368,7 +382,7 @@ qlog_capture_after_event(XactEvent event)
 	qlog_capture_publish();
 	if (event == XACT_EVENT_COMMIT && held.len > 0)
 		capture_publish_pile(&held, synchronous_commit != SYNCHRONOUS_COMMIT_OFF);
-	held.len = held.dropped = held.dropped_queues = 0;
+	held.len = held.dropped = held.dropped_queues = retracted_at = 0;
 	if (held.bytes != usual_rooms[0])
 		capture_move_held(usual_rooms[0], USUAL_ROOM);
 }
