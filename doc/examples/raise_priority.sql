@@ -1,5 +1,5 @@
--- Gives a waiting job another priority and keeps its id, by exporting, cancelling and importing it in one transaction.
--- It needs the privileges push, pop and manage, and reads the jobs without a partition until it finds this one.
+-- Gives a waiting job another priority and keeps its id, by reading, cancelling and importing it in one transaction.
+-- It needs the privileges push, pop and manage.
 --
 -- The job goes to the end of those with its new priority. So this is only for a job without a partition, in a queue that is not
 -- ordered. The import reaches every consumer group, so the queue must have only the default one.
@@ -13,7 +13,9 @@ BEGIN
         OR EXISTS (SELECT FROM qlog_stat_consumer_groups WHERE queue = queue_name AND consumer_group <> '') THEN
         RAISE 'queue "%" is ordered, or has a named consumer group', queue_name;
     END IF;
-    SELECT * INTO job FROM queue_export(queue_name, partition => '') WHERE message_id = job_id;
+    SELECT 1, CASE state WHEN 'delayed' THEN state ELSE 'waiting' END, message_id, partition, attempt, pushed_at,
+           CASE state WHEN 'delayed' THEN visible_at END, expires_at, dedup_id, headers, payload, payload_bytes, NULL INTO job
+    FROM qlog_messages WHERE queue = queue_name AND message_id = job_id AND partition = '' AND state NOT IN ('leased', 'dead');
     IF NOT FOUND THEN
         RETURN false;
     ELSIF NOT queue_cancel(queue_name, job_id) THEN
