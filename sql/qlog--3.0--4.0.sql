@@ -15,7 +15,7 @@ BEGIN
         'qlog_stat_runnable(text, text)',
         'queue_history(text, uuid, text, text, timestamptz, timestamptz, text[], int)',
         'queue_history(qlog_queue, qlog_key, qlog_key, qlog_key, timestamptz, timestamptz, text[], bigint)',
-        'queue_history_gaps(text, timestamptz, timestamptz)',
+        'queue_history_gaps(text, timestamptz, timestamptz, uuid, text, text)',
         'queue_history_totals(text, timestamptz, timestamptz, interval)',
         'queue_push(qlog_queue, qlog_json, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text, bigint)',
         'queue_push(qlog_queue, text, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text, bigint)',
@@ -292,13 +292,15 @@ Errors: 42704, 42501 (none of pop, manage and pg_monitor), 22023 (bad step), 426
   42622.';
 
 CREATE FUNCTION queue_history_gaps(queue text DEFAULT NULL, since timestamptz DEFAULT NULL, until timestamptz DEFAULT NULL,
+                                   message_id uuid DEFAULT NULL, dedup_id text DEFAULT NULL, partition text DEFAULT NULL,
                                    OUT queue text, OUT since timestamptz, OUT until timestamptz, OUT cause text,
                                    OUT consumer_group text, OUT messages bigint) RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'queue_history_gaps' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10;
-COMMENT ON FUNCTION queue_history_gaps(text, timestamptz, timestamptz) IS
+COMMENT ON FUNCTION queue_history_gaps(text, timestamptz, timestamptz, uuid, text, text) IS
 'Lists the periods in which the history may lack events, and the removals of jobs that
   left no rows.
-Errors: 42704, 42501 (none of pop, manage and pg_monitor), 42602, 42622.';
+Errors: 42704, 42501 (none of pop, manage and pg_monitor, or a dedup id without pop),
+  22023 (bad dedup id), 42602, 42622.';
 
 CREATE FUNCTION queue_history(queue_name qlog_queue, message_id qlog_key DEFAULT NULL::uuid, dedup_id qlog_key DEFAULT NULL::text,
                               partition qlog_key DEFAULT NULL::text, since timestamptz DEFAULT NULL, until timestamptz DEFAULT NULL,

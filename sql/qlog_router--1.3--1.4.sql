@@ -67,19 +67,20 @@ COMMENT ON FUNCTION queue_history_totals(text, timestamptz, timestamptz, interva
 'Calls the function of qlog with this name on the right nodes.
 Each node has its own rows.';
 
-CREATE FUNCTION qlog_router.history_gaps(node int, text, timestamptz, timestamptz)
+CREATE FUNCTION qlog_router.history_gaps(node int, text, timestamptz, timestamptz, uuid, text, text)
 RETURNS TABLE (queue text, since timestamptz, until timestamptz, cause text, consumer_group text, messages bigint)
 LANGUAGE plproxy ROWS 10 SET DateStyle = ISO AS $$
 	CLUSTER 'qlog'; RUN ON node;
-	SELECT * FROM queue_history_gaps($2::text, $3::timestamptz, $4::timestamptz);
+	SELECT * FROM queue_history_gaps($2::text, $3::timestamptz, $4::timestamptz, $5::uuid, $6::text, $7::text);
 $$;
 
-CREATE FUNCTION queue_history_gaps(queue text DEFAULT NULL, since timestamptz DEFAULT NULL, until timestamptz DEFAULT NULL)
+CREATE FUNCTION queue_history_gaps(queue text DEFAULT NULL, since timestamptz DEFAULT NULL, until timestamptz DEFAULT NULL,
+                                   message_id uuid DEFAULT NULL, dedup_id text DEFAULT NULL, partition text DEFAULT NULL)
 RETURNS TABLE (node int, queue text, since timestamptz, until timestamptz, cause text, consumer_group text, messages bigint) ROWS 10
 BEGIN ATOMIC
-	SELECT * FROM qlog_router.history_nodes($1, NULL) AS node, qlog_router.history_gaps(node, $1, $2, $3);
+	SELECT * FROM qlog_router.history_nodes($1, NULL) AS node, qlog_router.history_gaps(node, $1, $2, $3, $4, $5, $6);
 END;
-COMMENT ON FUNCTION queue_history_gaps(text, timestamptz, timestamptz) IS
+COMMENT ON FUNCTION queue_history_gaps(text, timestamptz, timestamptz, uuid, text, text) IS
 'Calls the function of qlog with this name on the right nodes.
 Each node has its own rows.';
 

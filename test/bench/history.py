@@ -80,4 +80,5 @@ def case_history_searches() -> None:
     show_time("a week's totals of 40 million rows", WEEK)
     show_time("one job by its id", f"SELECT * FROM queue_history('searched', '{ids[100]}')")
     show_time("the newest 50 rows", "SELECT * FROM queue_history('searched', batch => 50)")
+    show_time("the gaps of a dedup id", "SELECT * FROM queue_history_gaps('searched', dedup_id => 'none')")
     show_time("all gaps", "SELECT * FROM queue_history_gaps()")

@@ -252,23 +252,45 @@ past_concerns_file(const QlogPastQuery *query, const QcPastFile *file)
 	return !file->is_closed || (past_overlaps(query, file->oldest, file->newest) && (query->queue == 0 || (file->queues & qc_past_queue_bit(query->queue))));
 }
 
-/* Ask the filter for the rarest key of the query. */
+uint64
+qlog_past_key_of_jobs(const QlogPastQuery *query)
+{
+	if (query->id != NULL)
+		return qc_past_id_tail(query->id);
+	if (query->dedup != 0)
+		return query->dedup;
+	if (query->trace_id != NULL)
+		return qc_past_key(query->trace_id, QC_ID_SIZE);
+	return query->partition.len > 0 ? qc_past_key(query->partition.bytes, query->partition.len) : 0;
+}
+
+/* Many queues may use the same dedup ids or partitions, so the filter is asked for the queue too. */
 static bool
 past_may_match_in(const QlogPastQuery *query, const QcPastFile *file)
 {
-	if (file->is_closed && (file->kinds & query->kinds & ~QC_PAST_HAS_TRACES) == 0)
+	uint64		key = qlog_past_key_of_jobs(query);
+
+	if (file->series == QC_SERIES_TOTALS || (file->is_closed && (file->kinds & query->kinds & ~QC_PAST_HAS_TRACES) == 0))
 		return false;
 	if (file->is_closed && (query->flags & QC_PAST_TRACED) && (file->kinds & QC_PAST_HAS_TRACES) == 0)
 		return false;
+	return (key == 0 || qlog_filed_may_have(file, key)) && (query->queue == 0 || qlog_filed_may_have(file, query->queue));
+}
+
+/* A filter is made from the intact blocks, and the gap of the others is stored then. So later damage hides no key that it lacks. */
+static bool
+past_checks_file(const QlogPastQuery *query, const QcPastFile *file)
+{
+	return query->checks_files && (query->checked_key == 0 || (file->series != QC_SERIES_TOTALS && qlog_filed_may_have(file, query->checked_key)));
+}
+
+/* Are the words of a block enough to tell that it has no wanted row? A removal names no job, so its word is 0. */
+static bool
+past_rules_out_block(const QlogPastQuery *query, const QcPastBlock *block)
+{
 	if (query->id != NULL)
-		return qlog_filed_may_have(file, qc_past_id_tail(query->id));
-	if (query->dedup != 0)
-		return qlog_filed_may_have(file, query->dedup);
-	if (query->trace_id != NULL)
-		return qlog_filed_may_have(file, qc_past_key(query->trace_id, QC_ID_SIZE));
-	if (query->partition.len > 0)
-		return qlog_filed_may_have(file, qc_past_key(query->partition.bytes, query->partition.len));
-	return query->queue == 0 || qlog_filed_may_have(file, query->queue);
+		return !qc_past_block_has_word(block, qc_past_id_tail(query->id));
+	return (query->dedup != 0 || query->kinds == QC_PAST_REMOVALS) && !qc_past_block_has_word(block, query->dedup);
 }
 
 /* Returns false if a part of the file is missing. */
@@ -276,14 +298,13 @@ static bool
 past_search_file(PastSearch *search, const QcPastFile *file)
 {
 	const QlogPastQuery *query = &search->query;
-	uint64		word = query->id != NULL ? qc_past_id_tail(query->id) : query->dedup;
 	bool		may_match;
 	QlogFiled	filed;
 
 	if (!past_concerns_file(query, file))
 		return true;
-	may_match = file->series != QC_SERIES_TOTALS && past_may_match_in(query, file);
-	if (!may_match && !query->checks_files)
+	may_match = past_may_match_in(query, file);
+	if (!may_match && !past_checks_file(query, file))
 		return true;
 
 	filed = qlog_filed_read(file, 0);
@@ -291,7 +312,7 @@ past_search_file(PastSearch *search, const QcPastFile *file)
 	{
 		const QcPastBlock *block = &filed.blocks[i];
 
-		if (past_overlaps(query, block->oldest, block->newest) && (word == 0 || qc_past_block_has_word(block, word)))
+		if (past_overlaps(query, block->oldest, block->newest) && !past_rules_out_block(query, block))
 			qlog_filed_visit(&filed, i, past_consider, search);
 	}
 	qlog_filed_end(&filed, search->snapshot->inventory);

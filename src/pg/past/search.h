@@ -22,6 +22,7 @@ typedef struct QlogPastQuery
 	uint64		limit;			/* only the newest so many; 0 = all */
 	bool		checks_files;	/* look for damage in all files of the period, even those without
 								 * such rows */
+	uint64		checked_key;	/* but only in those that may have this key of the filter; 0 = all */
 
 	/* The last condition. */
 	bool		(*accepts) (void *context, const QcPastRow *row);
@@ -30,6 +31,9 @@ typedef struct QlogPastQuery
 	/* If set, it passes further rows to `consider`, which then count like recorded ones. */
 	void		(*add_rows) (void *context, QcPastVisitor consider, void *search);
 } QlogPastQuery;
+
+/* Return the key of the filter that the fewest files have, among those of a query's jobs. Returns 0 if it names no job. */
+extern uint64 qlog_past_key_of_jobs(const QlogPastQuery *query);
 
 /*
  * Visit the matching rows in the order of their times, and then of their ids. The visitor gets the query's context. A row

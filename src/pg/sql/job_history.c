@@ -29,7 +29,10 @@ enum
 	ARG_OUTCOMES,
 	ARG_BATCH,
 	ARG_GAPS_SINCE = 1,
-	ARG_GAPS_UNTIL
+	ARG_GAPS_UNTIL,
+	ARG_GAPS_MESSAGE_ID,
+	ARG_GAPS_DEDUP_ID,
+	ARG_GAPS_PARTITION
 };
 
 #define OUTCOME_WORD(NAME, name) " \"" name "\""
@@ -108,6 +111,22 @@ history_begin_query(HistoryCall *history, NullableDatum since, NullableDatum unt
 		.queue = history->call.scope.only == NULL ? 0 : history->call.scope.only->past_id, .accepts = history_is_shown, .context = history,
 			.since = qlog_past_time_argument(since, PG_INT64_MIN), .until = qlog_past_time_argument(until, PG_INT64_MAX)
 	};
+}
+
+/* Let a query name the jobs of these arguments. */
+static void
+history_name_jobs(QlogPastQuery *query, NullableDatum message_id, NullableDatum dedup_id, NullableDatum partition)
+{
+	if (!message_id.isnull)
+		query->id = DatumGetUUIDP(message_id.value)->data;
+	if (!dedup_id.isnull)
+		query->dedup = history_dedup_argument(DatumGetTextPP(dedup_id.value));
+	if (!partition.isnull)
+	{
+		QlogName	name = qlog_partition_name(partition.value);
+
+		query->partition = qlog_event_str(name.text, name.len);
+	}
 }
 
 /* Return the time in an id, or 0. An imported id need not have one. */
@@ -215,16 +234,7 @@ queue_history(PG_FUNCTION_ARGS)
 	history.shows_errors = qlog_longer_form_opens_errors();
 	query.flags = QC_PAST_LISTED;
 	query.kinds = history_kinds_argument(fcinfo->args[ARG_OUTCOMES]);
-	if (!PG_ARGISNULL(ARG_MESSAGE_ID))
-		query.id = PG_GETARG_UUID_P(ARG_MESSAGE_ID)->data;
-	if (!PG_ARGISNULL(ARG_DEDUP_ID))
-		query.dedup = history_dedup_argument(PG_GETARG_TEXT_PP(ARG_DEDUP_ID));
-	if (!PG_ARGISNULL(ARG_PARTITION))
-	{
-		QlogName	partition = qlog_partition_name(PG_GETARG_DATUM(ARG_PARTITION));
-
-		query.partition = qlog_event_str(partition.text, partition.len);
-	}
+	history_name_jobs(&query, fcinfo->args[ARG_MESSAGE_ID], fcinfo->args[ARG_DEDUP_ID], fcinfo->args[ARG_PARTITION]);
 	if (!PG_ARGISNULL(ARG_BATCH) && PG_GETARG_INT32(ARG_BATCH) < 1)
 		qlog_arg_invalid("batch", "It must be at least 1.");
 	query.limit = PG_ARGISNULL(ARG_BATCH) ? 0 : (uint64) PG_GETARG_INT32(ARG_BATCH);
@@ -275,14 +285,20 @@ history_put_removal(void *context, const QcPastRow *removal)
 	qlog_past_end_row(&history->call, &row);
 }
 
-/* Damage shows only when a file is read, so the search reads all files of the period before the gaps are listed. */
+/*
+ * Damage shows only when a file is read, so the search reads all files of the period before the gaps are listed. If the call
+ * names jobs, it reads only the files that may have their rows.
+ */
 Datum
 queue_history_gaps(PG_FUNCTION_ARGS)
 {
-	HistoryCall history = {.call = qlog_past_call(fcinfo, false)};
+	HistoryCall history = {.call = qlog_past_call(fcinfo, !PG_ARGISNULL(ARG_GAPS_DEDUP_ID))};
 	QlogPastQuery query = history_begin_query(&history, fcinfo->args[ARG_GAPS_SINCE], fcinfo->args[ARG_GAPS_UNTIL]);
+	QlogPastQuery jobs = {0};
 	QlogPastSnapshot snapshot = qlog_past_snapshot();
 
+	history_name_jobs(&jobs, fcinfo->args[ARG_GAPS_MESSAGE_ID], fcinfo->args[ARG_GAPS_DEDUP_ID], fcinfo->args[ARG_GAPS_PARTITION]);
+	query.checked_key = qlog_past_key_of_jobs(&jobs);
 	query.kinds = QC_PAST_REMOVALS;
 	query.checks_files = true;
 	qlog_past_search(&snapshot, &query, history_put_removal);

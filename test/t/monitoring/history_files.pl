@@ -31,6 +31,16 @@ sub is_warned
 	return ($node->psql('postgres', "select count(*) from $query"))[2] =~ /WARNING:  the history of this period may be incomplete/ ? 1 : 0;
 }
 
+# Returns the bytes that a session reads for a query, once it has loaded its caches.
+sub bytes_read
+{
+	my ($query) = @_;
+	my $counter = q{select substring(pg_read_file('/proc/self/io') from 'rchar: (\d+)')};
+	my (undef, $before, undef, $after) = split /\n/, $node->sql("select count(*) from $query; $counter; " x 2);
+
+	return $after - $before;
+}
+
 # Pushes a job that fails with this error, and then gets this answer. Returns its id.
 sub job
 {
@@ -81,6 +91,7 @@ $standby->stop;
 QlogNode::patch((files('rows'))[0], 20, 'damage');
 is(story($finished) . '/' . story($later), '/failed (erased), acked', 'damage hides only its own block');
 is(causes($node), 'crash, purge, unreadable', 'and is a gap');
+is($node->sql("select count(*) from queue_history_gaps('q', message_id => '$finished') where cause = 'unreadable'"), 1, 'also for the job that it hides');
 
 chmod 0500, $dir;
 chmod 0400, files('*');
@@ -106,6 +117,14 @@ ok($bytes > 700_000 && $bytes <= 1024 * 1024, "the files use qlog.history_max_si
 is($node->sql(q{select sum(acked), bool_and(complete) from queue_history_totals('busy')}), '120000|t', 'the totals outlive the rows');
 ok(is_warned("queue_history('busy')") && !is_warned("queue_history('busy', outcomes => '{failed}')"), 'only a search for successes warns');
 is(story($later), 'failed (erased), acked', 'a quiet queue keeps its rows');
+
+$node->sql(q{select queue_push('busy', '1', 'sought', dedup_id => 'sought'); select queue_pop('busy', auto_ack => true)});
+$node->sql(q{select count(*) from queue_push_batch('busy', array_fill('1'::text, array[10000])); select count(*) from queue_pop('busy', 10000, auto_ack => true)});
+filed();
+advance('1 min');
+my $sought = $node->sql(q{select message_id from queue_history('busy', dedup_id => 'sought')});
+cmp_ok(bytes_read("queue_history_gaps('busy')"), '>', 500_000, 'a search for gaps reads all files');
+cmp_ok(bytes_read("queue_history_gaps('busy', $_)"), '<', 250_000, "but not with $_" =~ s/ =>.*//r) foreach "message_id => '$sought'", map { "$_ => 'sought'" } qw(dedup_id partition);
 
 $node->sql(q{select queue_push('busy', '1'); select queue_nack(lease_id, reason => repeat('bob@example.com ', 60)) from queue_pop('busy')});
 filed();

@@ -10,20 +10,20 @@ const { checkCount } = require('./rules/settings');
 const { checkQueue } = require('./steering');
 
 // Not every ORM can send a null, so the arguments come as one object.
-const PERIOD =
-  "since => (given ->> 'since')::timestamptz, until => (given ->> 'until')::timestamptz";
+const ARGUMENTS = `given ->> 'queue', message_id => (given ->> 'id')::uuid,
+  dedup_id => given ->> 'dedupId', partition => given ->> 'partition',
+  since => (given ->> 'since')::timestamptz, until => (given ->> 'until')::timestamptz`;
 const EVENTS = `
   SELECT event.queue, message_id, partition, consumer_group, attempt, pushed_at, popped_at,
          ended_at, worker, role, outcome, detail, erased
   FROM (SELECT $1::text::json) AS arguments (given),
-       qlog.queue_history(given ->> 'queue', (given ->> 'id')::uuid, given ->> 'dedupId',
-         given ->> 'partition', ${PERIOD}, batch => (given ->> 'limit')::int) AS event`;
+       qlog.queue_history(${ARGUMENTS}, batch => (given ->> 'limit')::int) AS event`;
 
 // queue_history only warns of a gap, and most libraries hide a warning.
 const GAPS = `
   SELECT nullif(since, '-infinity') AS since, nullif(until, 'infinity') AS until, cause
   FROM (SELECT $1::text::json) AS arguments (given),
-       qlog.queue_history_gaps(given ->> 'queue', ${PERIOD}) AS gap
+       qlog.queue_history_gaps(${ARGUMENTS}) AS gap
   ORDER BY gap.since`;
 
 // A router lacks the table, and a REVOKE may have closed it. An error would end the transaction.

@@ -15,20 +15,19 @@ from .producer import Key, key_text
 from .rules.queues import TypedQueue, name_of
 
 _QUEUE = "CAST(%(queue)s AS text)"
-_PERIOD = """since => CAST(CAST(%(since)s AS text) AS timestamptz),
-             until => CAST(CAST(%(until)s AS text) AS timestamptz)"""
+_ARGUMENTS = f"""{_QUEUE}, message_id => CAST(CAST(%(id)s AS text) AS uuid),
+    dedup_id => CAST(%(dedup_id)s AS text), partition => CAST(%(partition)s AS text),
+    since => CAST(CAST(%(since)s AS text) AS timestamptz),
+    until => CAST(CAST(%(until)s AS text) AS timestamptz)"""
 _EVENTS = f"""
     SELECT CAST(to_json(event) AS text)
-    FROM qlog.queue_history(
-        {_QUEUE}, CAST(CAST(%(id)s AS text) AS uuid), CAST(%(dedup_id)s AS text),
-        CAST(%(partition)s AS text), {_PERIOD}, batch => CAST(CAST(%(limit)s AS text) AS int))
-        AS event"""
+    FROM qlog.queue_history({_ARGUMENTS}, batch => CAST(CAST(%(limit)s AS text) AS int)) AS event"""
 
 # queue_history only warns of a gap, and most libraries hide a warning.
 _GAPS = f"""
     SELECT CAST(json_build_array(nullif(since, '-infinity'), nullif(until, 'infinity'), cause)
                 AS text)
-    FROM qlog.queue_history_gaps({_QUEUE}, {_PERIOD}) ORDER BY since"""
+    FROM qlog.queue_history_gaps({_ARGUMENTS}) ORDER BY since"""
 
 # A router lacks the table, and a REVOKE may have closed it. An error would end the transaction.
 _MAY_LIST = f"""
@@ -140,8 +139,7 @@ async def history_async(
     """Return what has happened to a job, or to all jobs with a dedup id or a partition.
 
     With a limit, only the newest events and unfinished jobs are returned. The period concerns only
-    the events. The search for gaps reads the server's history of the whole period, so give `since`
-    unless you have an id.
+    the events.
     """
     if message_id is None and dedup_id is None and partition is None:
         raise TypeError("history needs a message id, a dedup_id or a partition")
