@@ -124,7 +124,8 @@ const tests = {
   async 'without a group all are meant'() {
     const queue = await sharedQueue();
     const [first, second] = await pushBatch(db, queue, [1, 2]);
-    await assert.rejects(jobCancel(db, queue, first, 'billing'), /write { group: 'billing' }/);
+    await assert.rejects(jobCancel(db, queue, first, 'billing'), /takes its options by name/);
+    await assert.rejects(jobCancel(db, queue, first, ''), /write { group: '' }/);
     await assert.rejects(jobCancel(db, queue, first, { gruop: 'billing' }), /unknown options/);
     await assert.rejects(jobCancel(db, queue, first, { group: ['billing'] }), /must be a string/);
     assert.equal((await queueCounts(db, queue)).ready, 4);
