@@ -1,7 +1,8 @@
 """What the history of jobs costs, and how quickly it is searched."""
-import os
+import re
 import statistics
 import time
+from pathlib import Path
 
 from costs import POP, PUSH, read_profile, restart_counting, session
 from measure import WORK, array, doc, psql, script
@@ -23,12 +24,16 @@ def stored_bytes() -> int:
 
 
 def end_sweeper() -> int:
-    """Restart the server once its sweeper has had time for its work, and return the instructions of that process."""
+    """Restart the server once its sweeper has had time for its work, and return the instructions that it has spent on the history."""
     while not (sweeper := psql("SELECT pid FROM qlog_stat_workers WHERE role = 'sweeper'")):
         time.sleep(0.1)
     time.sleep(2)
     restart_counting()
-    return read_profile(os.path.join(WORK, f"profile.{sweeper}"))[0]
+    profile = Path(WORK, f"profile.{sweeper}")
+    read_profile(str(profile))  # waits for the file's end
+
+    # The whole process would include its start, whose cost depends on whether qlog_stat_history has samples yet.
+    return sum(map(int, re.findall(r"^cfn=qlog_keeper_(?:step|stop)\ncalls=.*\n\d+ (\d+)", profile.read_text(), re.MULTILINE)))
 
 
 def count_job(shape: str, history: str) -> tuple[float, float, float]:
