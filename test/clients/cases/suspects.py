@@ -1,7 +1,9 @@
 """Jobs that have lost their runner twice stop neither their own tenant nor the others."""
 
+from contextlib import contextmanager
 from pathlib import Path
 
+import psycopg
 from driver import Case
 
 
@@ -198,6 +200,69 @@ class Suspects(Case):
             attempts = [self.seen("call", "attempt", n=n) for n in (1, 2, 3, 4)]
             self.assertEqual(attempts, [[expiries + 1], [expiries + 1], [2], [1]])
             self.assertEqual(self.logged("so other suspects and last attempts wait for it"), 2)
+
+    @contextmanager
+    def slow_hand_back(self):
+        """Each statement that names qlog_messages waits meanwhile."""
+        with psycopg.connect() as other:
+            other.execute("ALTER FOREIGN TABLE qlog_messages OWNER TO CURRENT_USER")
+            yield
+            other.rollback()
+
+    def test_guest_kills_no_last_attempt_that_is_on_its_way_back(self):
+        guests = self.queue
+        self.push([1], ["gate", self.gate], ["before", 4, ["kill"]], "insert")
+        self.lose("", times=2)()
+        queues = {guests: {}, self.new_queue(retry_limit=1): {}}
+        self.push([2], "insert")
+        [[lease]] = self.sql("SELECT lease_id FROM queue_pop(%s)", self.queue)
+        with self.agent(queues, may_die=True) as process:
+            self.until(lambda: self.seen("call"))
+            with self.slow_hand_back():
+                self.sql("SELECT queue_nack(%s)", lease)
+                self.until(lambda: self.stat("popped")[0] > 1)
+                self.open_gate()
+                self.until(lambda: process.poll() is not None)
+                self.sql("SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE usename = %s", self.role)
+        self.sql("SELECT queue_renew(lease_id, '1 ms') FROM qlog_leases WHERE queue = ANY (%s)", list(queues))
+        self.until(lambda: self.stat("leased") == (0,))
+        self.assertEqual(self.dead(0), {})
+        with self.agent(queues):
+            self.until(lambda: len(self.done()) == 2)
+        self.assertEqual((self.seen("call", "attempt", n=1), self.seen("call", "attempt", n=2)), ([3, 4], [2]))
+
+    def check_jobs_pass_those_that_wait(self, state, **options):
+        """Jobs 1 and 2 are suspects, and 3 and 4 last attempts. Each pop may bring these with ordinary jobs."""
+        guests = self.queue
+        self.push([1, 2], ["gate", self.gate], "insert")
+        self.lose("", 2, times=2)()
+        self.new_queue(retry_limit=1)
+        self.push([3], "insert")
+        self.push([4, 5], "insert", key="ann")
+        leases = [self.sql("SELECT lease_id FROM queue_pop(%s, partition => %s)", self.queue, key)[0][0] for key in ("", "ann")]
+        with self.agent({guests: {}, self.queue: options}):
+            self.until(lambda: self.seen("call"))
+            self.sql("SELECT queue_nack(id) FROM unnest(%s::bigint[]) AS id", leases)
+            self.push(range(10, 40), "insert")
+            self.until(lambda: len(self.done()) == 30)
+            waits = "SELECT state FROM qlog_messages WHERE queue IN (%s, %s) AND state <> 'leased' AND visible_at > now() AND attempt > 0"
+            self.until(lambda: self.sql(waits, guests, self.queue) == [(state,)] * 3)
+            self.assertEqual(self.done(), list(range(10, 40)))
+            self.open_gate()
+            self.until(lambda: len(self.done()) == 35)
+        self.assertEqual(self.stat("nacked, dead"), (2, 0))
+
+    def test_jobs_beside_a_guest_of_a_role_with_the_guard(self):
+        self.sql(f"ALTER ROLE {self.role} SET qlog.require_ack = on")
+        self.check_jobs_pass_those_that_wait("retrying")
+
+    def test_batches_beside_a_guest(self):
+        self.check_jobs_pass_those_that_wait("retrying", batch=8)
+
+    def test_jobs_beside_a_guest_of_a_role_without_update(self):
+        self.sql("REVOKE UPDATE ON qlog_messages FROM PUBLIC")
+        self.addCleanup(self.sql, "GRANT UPDATE ON qlog_messages TO PUBLIC")
+        self.check_jobs_pass_those_that_wait("delayed")
 
     def test_guest_gets_its_turn_beside_a_backlog_of_last_attempts(self):
         once = self.new_queue(retry_limit=0)

@@ -9,6 +9,7 @@ import pytest
 from conftest import Shop, until
 from kombu import Queue
 from qlog_pg.celery import suspects
+from qlog_pg.celery.database import Database
 
 
 class Worker:
@@ -138,6 +139,41 @@ def test_a_guest_holds_up_only_other_suspects_and_last_attempts(shop: Shop, work
         assert not worker.held
     assert [name[:4] for name in worker.got[:4]] == ["gues", "mail", "mail", "mail"]
     assert (len(worker.got), shop.states()) == (6, [])
+
+
+@pytest.mark.parametrize(("obstacle", "state"), [(None, "retrying"), ("privilege", "delayed")])
+def test_a_last_attempt_is_never_leased_beside_a_guest(
+    shop: Shop, worker: Worker, monkeypatch: pytest.MonkeyPatch, obstacle: str | None, state: str
+) -> None:
+    """The guest could kill the worker after any statement."""
+    shop.sql("SELECT qlog.queue_set('QUEUE', 'retry_limit', '3')")
+    shop.send("note", "last")
+    for _ in range(2):
+        shop.sql("SELECT qlog.queue_nack(lease_id, retry_after => '0') FROM qlog.queue_pop('QUEUE', wait => '1 h')")
+    ((lease, last),) = shop.sql("SELECT lease_id, message_id FROM qlog.queue_pop('QUEUE', wait => '1 h', lease => '1 h')")
+    make_suspects(shop, 1, losses=2, name="guest")
+    until(lambda: worker.look() or worker.held)
+    run_after, seen = Database.run_after, []
+
+    def run_and_look(*arguments: Any) -> list[Any]:
+        rows = run_after(*arguments)
+        seen.extend(shop.sql(f"SELECT state, visible_at > now() FROM qlog.qlog_messages WHERE queue = 'QUEUE' AND message_id = '{last}'"))
+        return rows
+
+    shop.sql(f"SELECT qlog.queue_nack({lease}, retry_after => '0')")
+    if obstacle:
+        shop.sql("REVOKE UPDATE ON qlog.qlog_messages FROM PUBLIC")
+    try:
+        with monkeypatch.context() as patch:
+            patch.setattr(Database, "run_after", run_and_look)
+            shop.send("note", "mail")
+            until(lambda: worker.look(0.2) or ("mail" in worker.held and (state, True) in seen))
+    finally:
+        shop.sql("GRANT UPDATE ON qlog.qlog_messages TO PUBLIC")
+    assert "leased" not in dict(seen)
+    for _ in range(3):
+        worker.finish_oldest(0.1)
+    assert (worker.got, shop.states()) == (["guest0", "mail", "last"], [])
 
 
 def test_one_crash_after_other_failures_makes_no_suspect(shop: Shop, worker: Worker) -> None:

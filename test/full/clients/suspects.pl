@@ -27,7 +27,7 @@ $node->safe_psql('outdated', "create extension qlog version '3.0'");
 foreach my $agent (qw(threads node))
 {
 	local @ENV{qw(QLOG_AGENT PGDATABASE)} = ($agent, 'outdated');
-	QlogPackages::suite_ok("$agent with qlog 3.0", 'python3', "$ENV{TEST_INPUTS}/test/clients/cases/main.py", qw(-k holds_up_only -k third_attempt_waits suspects));
+	QlogPackages::suite_ok("$agent with qlog 3.0", 'python3', "$ENV{TEST_INPUTS}/test/clients/cases/main.py", qw(-k holds_up_only -k third_attempt_waits -k on_its_way_back suspects));
 }
 $node->stop;
 

@@ -85,6 +85,39 @@ runTests({
     );
   },
 
+  async 'the fields of a job are the same beside a guest'(queue) {
+    const guests = await newQueue({ retry_delay: '0' });
+    const zone = { options: '-c TimeZone=UTC+100 -c bytea_output=escape' };
+    const guestMayEnd = gate();
+    const seen = [];
+    const handlers = {
+      [guests]: () => guestMayEnd,
+      [queue]: (job) => {
+        seen.push({ ...job.toJSON(), lease_id: undefined });
+        if (seen.length <= 2) throw new Snooze('1 h');
+      },
+    };
+    await push(db, queue, { a: 'é\0', n: 2n ** 60n }, { dedupId: 'd', headers: { h: 1 } });
+    await push(db, queue, Buffer.from([0, 255]), { partition: 'p' });
+    await running({ [queue]: handlers[queue] }, {}, () =>
+      until(async () => seen.length === 2 && (await stat(queue, 'leased')) === '0'),
+    );
+    await push(db, guests, 1);
+    for (let losses = 0; losses < 2; losses++) {
+      await sql(`SELECT qlog.queue_renew(lease_id, '1 ms') FROM qlog.queue_pop($1)`, guests);
+      await until(async () => (await stat(guests, 'ready')) === '1');
+    }
+    const logged = await running(handlers, { config: direct ? zone : {} }, async () => {
+      await until(async () => (await stat(guests, 'leased')) === '1');
+      await sql('UPDATE qlog.qlog_messages SET visible_at = now() WHERE queue = $1', queue);
+      await emptied(queue);
+      guestMayEnd.open();
+    });
+    const byPartition = (jobs) => jobs.toSorted((a, b) => a.partition.localeCompare(b.partition));
+    assert.deepEqual(byPartition(seen.slice(2)), byPartition(seen.slice(0, 2)));
+    assert.match(logged.join(), /is a suspect, so other suspects and last attempts wait/);
+  },
+
   async 'the names in camel case are no further properties'(queue) {
     let job;
     await push(db, queue, Buffer.from([1]), { dedupId: 'd', headers: { qlog_after_flow: 'f' } });
