@@ -50,6 +50,7 @@ def wait_for_subscriptions(
 ) -> None:
     """Waits until nothing remains, and fails if green's subscriptions keep failing."""
     errors_at: dict[int, int] = {}
+    of_copies = "sync_table_error_count" if move.green.major_version() >= 19 else "sync_error_count"
 
     def obstacle() -> Optional[str]:
         left = remaining()
@@ -57,7 +58,7 @@ def wait_for_subscriptions(
             return None
         errors = int(
             move.green.sql(
-                "SELECT coalesce(sum(apply_error_count + sync_error_count), 0) "
+                f"SELECT coalesce(sum(apply_error_count + {of_copies}), 0) "
                 "FROM pg_stat_subscription_stats;"
             )
         )
