@@ -271,9 +271,6 @@ qlog_check_may_set_role(Oid role)
 /* Since version 18, an AFTER trigger fires as the role of the statement that has queued it. */
 #define QLOG_AFTER_TRIGGERS_KEEP_ROLE (PG_VERSION_NUM >= 180000)
 
-/* Version 19 may check a foreign key without a query, so that no hook sees the casts of the check. */
-#define QLOG_KEYS_USE_QUERIES (PG_VERSION_NUM < 190000)
-
 /* Does the first block of a WAL record belong to this file of the current database? The record must have a block. */
 #if PG_VERSION_NUM >= 160000
 #define QLOG_RECORD_IS_IN(record, file) \
@@ -290,7 +287,10 @@ qlog_check_may_set_role(Oid role)
 #define QLOG_PUBLICATIONS_TYPE TEXTOID
 #endif
 
-/* Version 19 has renamed these, and has given some functions a further, last argument. */
+/*
+ * Version 19 has renamed these, and has given some functions a further, last argument. It has a log level for each kind
+ * of process, and a replication slot names its process by number.
+ */
 #if PG_VERSION_NUM >= 190000
 #define F_PG_GET_PUBLICATION_TABLES F_PG_GET_PUBLICATION_TABLES__TEXT
 #define pg_get_publication_tables pg_get_publication_tables_a

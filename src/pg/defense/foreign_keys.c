@@ -35,9 +35,6 @@ keys_added_by(const AlterTableStmt *statement)
 bool
 qlog_keys_may_add(Oid referenced)
 {
-	/* Without a query, keys_check_lookup() could not keep the key's cast from running. */
-	if (!QLOG_KEYS_USE_QUERIES)
-		return false;
 	return QLOG_MAY_SET_ROLE(GetUserId(), qlog_owner_of(RelationRelationId, referenced));
 }
 

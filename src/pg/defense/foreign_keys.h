@@ -4,7 +4,7 @@
  *
  * PostgreSQL looks for the referenced row as the owner of our table, and casts the key in that query. The
  * owner of the key's type can make any function its cast, so such a query is refused with 42501.
- * PostgreSQL 19 needs no query. There, nobody can add a key from an untrusted role's table, and a restore leaves it out.
+ * PostgreSQL 19 does without the query only if the key needs no cast function, and then runs no code of the key's type.
  */
 #ifndef QLOG_DEFENSE_FOREIGN_KEYS_H
 #define QLOG_DEFENSE_FOREIGN_KEYS_H

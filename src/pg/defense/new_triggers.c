@@ -132,7 +132,7 @@ qlog_new_trigger_check(Oid oid)
 
 	/*
 	 * A foreign key has one trigger for DELETE and one for UPDATE, so report only the first. The
-	 * owner gets just a warning, where such a key can be made harmless.
+	 * owner gets just a warning, so that its dumps can be restored.
 	 */
 	if (TRIGGER_FOR_DELETE(trigger.tgtype))
 		ereport(qlog_keys_may_add(relation) ? WARNING : ERROR,
