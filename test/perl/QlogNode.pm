@@ -307,6 +307,14 @@ sub meter_function
 		out faults int8) returns setof record language c as 'qlog', 'qlog_debug_holds';};
 }
 
+# As in the base class, but it always asks this server. That of PostgreSQL 19 would connect to the standby, which may accept no connection.
+sub wait_for_catchup
+{
+	my ($self, $standby, @more) = @_;
+
+	return $self->SUPER::wait_for_catchup(ref $standby ? $standby->name : $standby, @more);
+}
+
 # Waits until a backend waits in the named wait event.
 sub poll_wait_event
 {

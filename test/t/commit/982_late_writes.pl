@@ -29,20 +29,28 @@ PG_MODULE_MAGIC;
 #define FAILS 13				/* the callback before the commit refuses this row */
 #define LINGERS 77				/* the callback of the commit waits for the file go_on */
 
+#if PG_VERSION_NUM >= 190000
+#define SINCE_19(argument) , argument
+#define TARGETS resultRelationRelids
+#else
+#define SINCE_19(argument)
+#define TARGETS resultRelations
+#endif
+
 static int	rows[100];
 static SubTransactionId subxacts[100];
 static int	nrows;
 
 /* The plan of an INSERT into "remote" only computes the rows. */
 static PlannedStmt *
-plan(Query *query, const char *text, int options, ParamListInfo params)
+plan(Query *query, const char *text, int options, ParamListInfo params SINCE_19(ExplainState *explain))
 {
-	PlannedStmt *planned = standard_planner(query, text, options, params);
+	PlannedStmt *planned = standard_planner(query, text, options, params SINCE_19(explain));
 
 	if (query->commandType == CMD_INSERT && strcmp(get_rel_name(rt_fetch(query->resultRelation, query->rtable)->relid), "remote") == 0)
 	{
 		planned->planTree = outerPlan(planned->planTree);
-		planned->resultRelations = NIL;
+		planned->TARGETS = NULL;
 	}
 	return planned;
 }
@@ -56,7 +64,7 @@ run(QueryDesc *query, ScanDirection direction, uint64 count, bool once)
 {
 	bool		is_null;
 
-	if (query->operation != CMD_INSERT || query->plannedstmt->resultRelations != NIL)
+	if (query->operation != CMD_INSERT || query->plannedstmt->TARGETS != NULL)
 	{
 #if PG_VERSION_NUM >= 180000
 		standard_ExecutorRun(query, direction, count);
