@@ -73,6 +73,9 @@ sub set_scene
 	my $own_flow = $intruder->value(q{select f, flow_push(f, 'own', '0') from flow_open('own', '0', 'stop') f});
 	rows_of('call job_upkeep()');
 
+	# Upkeep would rewrite a report after 10 seconds, which would look like the work of the intruder.
+	rows_of(q{update _qlog_jobs.reports set look_at = now() + '1 h'});
+
 	my %queue = map { $_->[0] => $_ } rows_of('select queue, queue_id, qlog_id from _qlog_jobs.queues');
 	my @queues = @queue{qw(payments summaries own)};
 	%values = (
