@@ -12,6 +12,7 @@
 
 static Rows rows;
 static QcWarm warm;
+static uint64_t places[RECORDS];
 
 /* Queue 1 with many records, all of them below the mark of a checkpoint, opened again. */
 static bool
@@ -21,7 +22,7 @@ begin(uint32_t records, uint64_t index_bytes)
 
 	fixture_begin();
 	for (uint32_t i = 0; i < records; i++)
-		(void) hand_solo(&hand, 1, 3 + i, 101, i * 2, 2);
+		places[i] = hand_solo(&hand, 1, 3 + i, 101, i * 2, 2);
 	hand_sync(&hand);
 	if (!run_ok(&run, &hand, &server, NULL))
 		return false;
@@ -145,6 +146,39 @@ test_removed_ones_are_left_out(void)
 	end();
 }
 
+/* The records before a zeroed sector would leave a hole for those behind it. */
+static void
+test_zeroed_sector(void)
+{
+	static const uint8_t zeros[512];
+
+	if (begin(RECORDS, 0) && CHECK(qc_warm_wanted(its_log(), &warm)))
+	{
+		hand_write(&hand, 1, 1, places[500], zeros, sizeof(zeros));
+		CHECK_U64(qc_warm_load(&warm, &run.cache, &run.err), QC_OK);
+		CHECK(!qc_warm_step(run.st, &warm, RECORDS));
+		CHECK_U64(its_log()->nindexed, 0);
+		expect_readable(&run, 1, 0, 1000);
+		expect_readable(&run, 1, 1100, MESSAGES);
+	}
+	end();
+}
+
+/* A damaged header may name a partition of another log, which must not get the record. */
+static void
+test_foreign_partition(void)
+{
+	if (begin(RECORDS, 0))
+	{
+		hand_write(&hand, 1, 1, places[500] + 20, &(uint8_t) {102}, 1);
+		if (load())
+			CHECK(!qc_warm_step(run.st, &warm, RECORDS));
+		CHECK_U64(qc_partition_by_id(run.st, 102)->index.head, 0);
+		CHECK_U64(its_log()->nindexed, RECORDS - 501);
+	}
+	end();
+}
+
 /* A file that a reader goes through at once is not worth it. */
 static void
 test_small_file(void)
@@ -161,6 +195,8 @@ main(void)
 	UNIT_RUN(test_eviction_ends_it);
 	UNIT_RUN(test_half_of_the_memory);
 	UNIT_RUN(test_removed_ones_are_left_out);
+	UNIT_RUN(test_zeroed_sector);
+	UNIT_RUN(test_foreign_partition);
 	UNIT_RUN(test_small_file);
 	return unit_end();
 }

@@ -38,7 +38,12 @@ qc_warm_load(QcWarm *warm, QcReadCache *cache, QcError *err)
 	QcStatus	status = qc_read_refresh(cache, index, warm->log, warm->file, err);
 
 	qc_assert(warm->entries == NULL && warm->left == 0);
-	if (status != QC_OK || index->count == 0)
+
+	/*
+	 * Damage hides the records behind it, so the others would leave a hole. The readers search
+	 * such a file themselves.
+	 */
+	if (status != QC_OK || index->count == 0 || index->length < warm->begin || index->bad_position < warm->begin)
 		return status;
 	warm->cache = cache;
 	warm->entries = cache->alloc(cache->alloc_context, index->count * sizeof(QcIdxEntry));
@@ -81,6 +86,10 @@ qc_warm_step(QcState *st, QcWarm *warm, uint32_t n)
 	{
 		const QcIdxEntry *entry = &warm->entries[warm->left - 1];
 		QcPartition *partition = qc_resident_by_id(st, entry->partition);
+
+		/* No checksum has vouched for the header. */
+		if (partition != NULL && QC_AT(st, QcQueue, partition->queue)->log_id != log->id)
+			return false;
 
 		/* Skip records whose messages have all been removed. */
 		if (partition != NULL && entry->end > qc_partition_start(st, partition) &&
