@@ -281,6 +281,26 @@ SELECT count(pg_temp.push(queue, 4, how => 'replace', delay => '1 h')) FROM hid;
 SELECT queue, pg_temp.rows(queue) FROM hid;
 SELECT count(queue_drop(queue)) FROM hid;
 
+-- That holds also if the transaction has rescheduled the later message.
+\set ECHO none
+SELECT pg_temp.redriven('hid', 'done', 2, 1) \gexec
+\set ECHO all
+BEGIN;
+UPDATE qlog_messages SET visible_at = now() + '2 h' WHERE queue = 'hid' AND state = 'delayed';
+SELECT pg_temp.push('hid', 5, how => 'replace') \gset
+COMMIT;
+SELECT pg_temp.rows('hid'), queue_drop('hid');
+
+-- A job pushes its next run, although a slower group has yet to finish the run before.
+SELECT queue_create('runs', '{"dedup_window": "1 us"}');
+SELECT queue_push('runs', '0') \gset
+SELECT queue_reject(lease_id) FROM queue_pop('runs');
+SELECT queue_subscribe('runs', 'slow');
+SELECT pg_temp.push('runs', 1) \gset
+SELECT payload, pg_temp.push('runs', 2) IS NOT NULL, queue_ack(lease_id) FROM queue_pop('runs');
+SELECT payload, pg_temp.push('runs', 3) IS NOT NULL, queue_ack(lease_id) FROM queue_pop('runs');
+SELECT pg_temp.drain('runs'), queue_drop('runs');
+
 -- Of two redriven jobs that run at once and push their next run, one gets through.
 SELECT queue_create('chain', '{"dedup_until": "done"}');
 SELECT pg_temp.push('chain', 1) \gset

@@ -11,6 +11,7 @@
 #include "core/checkpoint/rouse.h"
 #include "core/delivery/finish.h"
 #include "core/delivery/side_queue.h"
+#include "core/format/number.h"
 #include "core/state/clock.h"
 #include "core/state/range.h"
 #include "core/state/steps.h"
@@ -153,6 +154,8 @@ lookup_judge_unfinished(const Lookup *lookup, Case *c)
 {
 	QcState    *st = lookup->files->st;
 
+	if (qc_id_micros(c->cell->id) < lookup->passed->before)
+		return QC_DEDUP_VOID;
 	for (uint32_t i = 0; i < lookup->passed->count; i++)
 	{
 		if (memcmp(c->cell->id, lookup->passed->ids[i], QC_ID_SIZE) == 0)

@@ -43,6 +43,7 @@ typedef struct QcDedupTwin
 /* The messages that a lookup of an unfinished one leaves out. */
 typedef struct QcDedupPassed
 {
+	int64_t		before;			/* all whose ids were made before this time, in microseconds */
 	uint32_t	count;
 	uint8_t		ids[QC_DEDUP_DEPTH][QC_ID_SIZE];
 } QcDedupPassed;

@@ -640,7 +640,7 @@ finish_judge_twin(Finisher *f, const QlogDedup *dedup, const QcDedupPassed *pass
 	/* Rousing may release the lock too, so the twin is then looked up again. */
 	while (partition == NULL)
 	{
-		qlog_dedup_twin_behind(dedup, passed, &twin);
+		qlog_dedup_twin(dedup, passed, &twin);
 		if (twin.verdict != QC_DEDUP_TAKEN)
 			return twin.verdict == QC_DEDUP_VOID ? VERDICT_DONE : VERDICT_UNSETTLED;
 		partition = qc_resident_by_id(qlog_state, twin.cell.partition);

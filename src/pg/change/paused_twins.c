@@ -95,9 +95,7 @@ qlog_paused_twins_delete(void)
 		CHECK_FOR_INTERRUPTS();
 		if (!qlog_twin_get_replacer(i, &dedup) || qlog_finish_queue_is_dropped(dedup.queue) || !paused_may_differ(dedup.queue))
 			continue;
-		qlog_lock_state();
-		qlog_dedup_twin(&dedup, &found);
-		qlog_unlock_state();
+		qlog_twin_of_replacer(&dedup, &found);
 		if (found.verdict == QC_DEDUP_TAKEN && qlog_twin_stays_paused(dedup.queue, &found.cell, &twin))
 			paused_delete_twin(&dedup, &twin);
 	}

@@ -245,6 +245,17 @@ qlog_twin_get_deleted_replacer(uint32 number, QlogDedup *dedup)
 	return qlog_stage_deletes(key.queue, key.id) && qlog_stage_find_dedup(&key) == NULL && key.generation == dedup->generation + 1;
 }
 
+void
+qlog_twin_of_replacer(const QlogDedup *dedup, QcDedupTwin *twin)
+{
+	QcDedupPassed passed;
+
+	qlog_dedup_pass_spent(dedup, qlog_twin_is_spent, &passed);
+	qlog_lock_state();
+	qlog_dedup_twin(dedup, &passed, twin);
+	qlog_unlock_state();
+}
+
 /* If the twin moves meanwhile, its copy has a new cell. An unsettled entry waits for no other transaction. */
 bool
 qlog_twin_find_replaced(const QlogDedup *dedup, QlogCopy *copy)
@@ -256,9 +267,7 @@ qlog_twin_find_replaced(const QlogDedup *dedup, QlogCopy *copy)
 		QcDedupTwin twin;
 
 		CHECK_FOR_INTERRUPTS();
-		qlog_lock_state();
-		qlog_dedup_twin(dedup, &twin);
-		qlog_unlock_state();
+		qlog_twin_of_replacer(dedup, &twin);
 		if (twin.verdict == QC_DEDUP_UNSETTLED)
 		{
 			qlog_pause_for_commit(&pause);
@@ -333,9 +342,7 @@ qlog_twin_delete_changed(void)
 		if (!qlog_twin_get_replacer(i, &dedup))
 			continue;
 		CHECK_FOR_INTERRUPTS();
-		qlog_lock_state();
-		qlog_dedup_twin(&dedup, &twin);
-		qlog_unlock_state();
+		qlog_twin_of_replacer(&dedup, &twin);
 		if (twin.verdict == QC_DEDUP_VOID || qlog_stage_newest_finish(dedup.queue, twin.cell.id) == NULL)
 			continue;
 		request = *qlog_stage_newest_finish(dedup.queue, twin.cell.id);

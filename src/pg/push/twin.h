@@ -18,6 +18,9 @@
  */
 extern bool qlog_twin_is_spent(uint64 queue, const QcDedupCell *twin);
 
+/* Look up the twin that a push replaces. May read messages. Takes the state lock. */
+extern void qlog_twin_of_replacer(const QlogDedup *dedup, QcDedupTwin *twin);
+
 /* Delete the transaction's earlier push with this dedup id, if there is one. *dedup gets a free key. */
 extern void qlog_twin_replace_own(QlogDedup *dedup, const QcMessage *message);
 

@@ -9,6 +9,7 @@
 #include "pg/xact/stage_finish.h"
 
 #include "core/delivery/finish.h"
+#include "core/format/number.h"
 
 /* The transaction may have changed dedup_until. */
 bool
@@ -47,30 +48,30 @@ qlog_dedup_newest(const QlogDedup *dedup, QcDedupKey key, QcDedupTwin *twin)
 
 /* A redriven letter that has been finished has a newer cell than the message that is to be replaced. */
 void
-qlog_dedup_twin_behind(const QlogDedup *dedup, const QcDedupPassed *passed, QcDedupTwin *twin)
+qlog_dedup_twin(const QlogDedup *dedup, const QcDedupPassed *passed, QcDedupTwin *twin)
 {
 	QcDedupKey	key = qc_dedup_key(qlog_state, dedup->partition, dedup->hash);
+	QcDedupPassed older = {0};
 	QcDedupTwin unfinished;
 
 	(void) qlog_dedup_newest(dedup, key, twin);
 	if (twin->verdict != QC_DEDUP_TAKEN || (twin->lingers && passed->count == 0) || !qlog_dedup_may_be_shared(dedup->queue))
 		return;
+	if (passed->count == 0)
+	{
+		older.before = qc_id_micros(twin->cell.id);
+		passed = &older;
+	}
 	qlog_dedup_find_unfinished(key, dedup->since, dedup->window_us, passed, &unfinished);
 	if (unfinished.verdict != QC_DEDUP_VOID && !twins_is_deleted(dedup, &unfinished))
 		*twin = unfinished;
 }
 
-void
-qlog_dedup_twin(const QlogDedup *dedup, QcDedupTwin *twin)
-{
-	static const QcDedupPassed none;
-
-	qlog_dedup_twin_behind(dedup, &none, twin);
-}
-
 bool
 qlog_dedup_pass(QcDedupPassed *passed, const QcDedupTwin *twin)
 {
+	if (passed->count == 0)
+		passed->before = qc_id_micros(twin->cell.id);
 	for (uint32 i = 0; i < passed->count; i++)
 	{
 		if (memcmp(passed->ids[i], twin->cell.id, QC_ID_SIZE) == 0)
@@ -98,7 +99,7 @@ twins_are_two(const QlogDedup *dedup, const QcDedupPassed *passed, QcDedupTwin *
 	 */
 	if (queue != NULL && queue->ngroups > 1 && qlog_dedup_may_be_shared(dedup->queue))
 	{
-		qlog_dedup_twin_behind(dedup, passed, newest);
+		qlog_dedup_twin(dedup, passed, newest);
 		if (newest->verdict == QC_DEDUP_TAKEN && newest->lingers && qlog_dedup_pass(&both, newest) && both.count > passed->count)
 			qlog_dedup_find_unfinished(newest->cell.key, dedup->since, dedup->window_us, &both, &older);
 	}

@@ -3,7 +3,8 @@
  *		Finding the twin that counts for a push, in the light of what its transaction has done.
  *
  * Usually that is the newest message with the dedup id. But a redrive claims no id, so its letter may come before
- * another unfinished message, and must not hide that once it is finished itself.
+ * another unfinished message, and must not hide that once it is finished itself. Only a message that was
+ * pushed after the letter is sought. An earlier one may be a job that has pushed its own next run, and counts no more.
  *
  * Unless a function says otherwise, the caller holds the state lock exclusively, which may be released meanwhile.
  */
@@ -32,11 +33,8 @@ extern bool qlog_dedup_pass(QcDedupPassed *passed, const QcDedupTwin *twin);
 /* *twin is the newest, and does not count for this push. Replace it by an older one that is unfinished and not passed. */
 extern void qlog_dedup_older(const QlogDedup *dedup, QcDedupPassed *passed, QcDedupTwin *twin);
 
-/* Look up the twin that a push replaces: the newest unfinished one, or else the newest. */
-extern void qlog_dedup_twin(const QlogDedup *dedup, QcDedupTwin *twin);
-
-/* The same, behind the twins that are passed. */
-extern void qlog_dedup_twin_behind(const QlogDedup *dedup, const QcDedupPassed *passed, QcDedupTwin *twin);
+/* Look up the twin that a push replaces: the newest unfinished one that is not passed, or else the newest. */
+extern void qlog_dedup_twin(const QlogDedup *dedup, const QcDedupPassed *passed, QcDedupTwin *twin);
 
 /* List the spent twins that hide an unfinished one from a push that replaces. Takes the state lock. */
 extern void qlog_dedup_pass_spent(const QlogDedup *dedup, QlogIsSpent is_spent, QcDedupPassed *passed);
