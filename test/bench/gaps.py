@@ -13,7 +13,7 @@ from pathlib import Path
 
 from gap_rows import ROWS, Row
 from gap_sides import SCALE, SEED, Side
-from measure import REPS, RESULTS, configure, psql
+from measure import REPS, RESULTS, configure, in_earlier_release, psql
 
 
 def server_processes() -> list[int]:
@@ -72,13 +72,20 @@ def measure_row(name: str) -> list[float]:
     return ratios
 
 
+def measure_rows() -> dict[str, list[float]]:
+    psql("""CREATE EXTENSION qlog_jobs; DROP TABLE pool; CREATE ROLE app LOGIN;
+            GRANT CREATE ON DATABASE postgres TO app; GRANT CREATE ON SCHEMA public TO app; GRANT USAGE ON FOREIGN SERVER queue_copy TO app""")
+    version = psql("SELECT extversion FROM pg_extension WHERE extname = 'qlog'")
+    print(f"the CPU time of qlog {version} divided by a table's, with seed {SEED} and scale {SCALE:g}")
+    rows = {}
+    for name in filter(re.compile(os.environ.get("GAPS", "")).search, ROWS):
+        ratios = rows[name] = measure_row(name)
+        print(f"{name:38} {statistics.median(ratios):8.2f} [{min(ratios):.2f}..{max(ratios):.2f}]")
+    return rows
+
+
 def case_gaps() -> None:
     """the CPU time of many ordinary uses, beside that of an indexed table"""
     configure(autovacuum="off", max_parallel_workers_per_gather="0", default_toast_compression="lz4", client_min_messages="error")
-    psql("""CREATE EXTENSION qlog_jobs; DROP TABLE pool; CREATE ROLE app LOGIN;
-            GRANT CREATE ON DATABASE postgres TO app; GRANT CREATE ON SCHEMA public TO app; GRANT USAGE ON FOREIGN SERVER queue_copy TO app""")
-    RESULTS["gaps"] = {}
-    print(f"qlog's CPU time divided by a table's, with seed {SEED} and scale {SCALE:g}")
-    for name in filter(re.compile(os.environ.get("GAPS", "")).search, ROWS):
-        ratios = RESULTS["gaps"][name] = measure_row(name)
-        print(f"{name:38} {statistics.median(ratios):8.2f} [{min(ratios):.2f}..{max(ratios):.2f}]")
+    RESULTS["gaps"] = measure_rows()
+    RESULTS["gaps before"] = in_earlier_release(measure_rows)

@@ -20,7 +20,7 @@ import dumps
 from chart import Panel, bars, linear_ticks, lines
 from measure import RESULTS
 from producers import CALLERS
-from stream import HANDLERS
+from stream import EARLIER, HANDLERS
 
 TOP = Path(__file__).resolve().parents[2]
 PAGES = ("README.md", "doc/benchmarks.md", "doc/internals/benchmarks.md", "doc/operations/memory-and-disk.md")
@@ -169,8 +169,9 @@ def million_keys_block() -> str:
 
 def gaps_block() -> str:
     ratios = sorted(((statistics.median(runs), name) for name, runs in RESULTS["gaps"].items()), reverse=True)
-    rows = ([name, rounded(ratio)] for ratio, name in ratios if ratio > 3)
-    return f"{table(['work', 'CPU time vs. an indexed table'], rows)}\n\n{origin('gaps')}"
+    before = RESULTS["gaps before"]
+    rows = ([name, rounded(ratio), *(rounded(statistics.median(runs[name])) for runs in before.values())] for ratio, name in ratios if ratio > 3)
+    return f"{table(['work', 'CPU time vs. an indexed table', *(f'the same in {release}' for release in before)], rows)}\n\n{origin('gaps')}"
 
 
 def ceilings_block() -> str:
@@ -308,9 +309,10 @@ def job_blocks() -> dict[str, str]:
 
 
 def stream_blocks() -> dict[str, str]:
+    peers = STREAM_PEERS | ({EARLIER: "the last release's package"} if EARLIER in RESULTS[f"stream {HANDLERS[0]}"] else {})
     return {
-        "stream": table(["handlers", "jobs a second", *(f"vs. {peer}" for peer in STREAM_PEERS.values())],
-                        ([str(n), rate(f"stream {n}", "qlog"), *(against(f"stream {n}", "qlog", peer) for peer in STREAM_PEERS)] for n in HANDLERS)),
+        "stream": table(["handlers", "jobs a second", *(f"vs. {peer}" for peer in peers.values())],
+                        ([str(n), rate(f"stream {n}", "qlog"), *(against(f"stream {n}", "qlog", peer) for peer in peers)] for n in HANDLERS)),
         "stream_latency": table(["at 800 jobs a second", "median from the push to the handler, ms", "p99, ms"],
                                 ([STREAM_WAITS[side], rounded(times["median"]), rounded(times["p99"])]
                                  for side, times in RESULTS["stream latency"].items()))}

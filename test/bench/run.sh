@@ -13,8 +13,9 @@
 #   QLOG_NODE          the program Node.js (node)
 #   QLOG_BROKERS       for the cases "brokers" and "producers", a PATH with nats-server 2.10 or later, rabbitmq-server,
 #                      epmd and redis-server (get_brokers.sh fetches them)
-#   QLOG_BEFORE        for the cases steady_keys, million_keys, start_changed_keys and cold_backlog, the directory with the
-#                      programs of a PostgreSQL that has an earlier release of qlog, which is then measured too
+#   QLOG_BEFORE        for the cases steady_keys, million_keys, start_changed_keys, cold_backlog and gaps, the directory with
+#                      the programs of a PostgreSQL that has an earlier release of qlog, which is then measured too
+#   QLOG_PYTHON_BEFORE for the case python_stream, the folder src/clients/python of an earlier release
 #   MINUTES            the limit of the whole run (100)
 #   SECS, REPS         the length and number of the runs behind a figure (3, 3)
 #   STEADY_SECS        the length of the case "steady" (600)
@@ -25,6 +26,7 @@
 set -u
 [ -z "${QLOG_PGMQ_SQL:-}" ] || QLOG_PGMQ_SQL=$(realpath -e "$QLOG_PGMQ_SQL") || exit 1
 [ -z "${QLOG_PGQUE_SQL:-}" ] || QLOG_PGQUE_SQL=$(realpath -e "$QLOG_PGQUE_SQL") || exit 1
+[ -z "${QLOG_PYTHON_BEFORE:-}" ] || QLOG_PYTHON_BEFORE=$(realpath -e "$QLOG_PYTHON_BEFORE") || exit 1
 [ -z "${BENCH_DIR:-}" ] || BENCH_DIR=$(realpath -m "$BENCH_DIR")
 cd "$(dirname "${BASH_SOURCE[0]}")"
 . ../lib/common.sh
@@ -46,6 +48,9 @@ else
   echo "PgQue is left out, because QLOG_PGQUE_SQL does not name its file pgque.sql."
 fi
 cp -r "$top/src/clients/python" "$private/python" && chmod -R a+rX "$private/python" || exit 1
+if [ -n "${QLOG_PYTHON_BEFORE:-}" ]; then
+  cp -r "$QLOG_PYTHON_BEFORE" "$private/python_before" && chmod -R a+rX "$private/python_before" || exit 1
+fi
 
 if [[ $cases == *overhead* || $cases == *costs* || $cases == *ceilings* ]]; then
   command -v valgrind >/dev/null || ../lib/deps.sh only valgrind || exit 1
