@@ -188,6 +188,21 @@ SELECT outcome('SELECT ' || call) FROM unnest(ARRAY[$$queue_history(outcomes => 
 	$$queue_history_totals(step => '1 month')$$, $$queue_history_totals(since => 'infinity', until => '-infinity')$$,
 	$$queue_history_gaps(since => 'infinity')$$, $$queue_history('no such')$$]) AS call;
 
+-- A replacement ends a redriven message only in its group, and does not hide a death in the same transaction.
+SELECT queue_create('twins'), queue_subscribe('twins', 'slow');
+SELECT queue_push('twins', '1', dedup_id => 'x') AS redriven \gset
+SELECT queue_reject(lease_id) FROM queue_pop('twins');
+SELECT queue_redrive('twins');
+SELECT queue_push('twins', '2', dedup_id => 'x', on_duplicate => 'replace') AS killed \gset
+BEGIN;
+UPDATE qlog_messages SET state = 'dead' WHERE message_id = :'killed' AND queue = 'twins' AND consumer_group = 'slow';
+SELECT queue_push('twins', '3', dedup_id => 'x', on_duplicate => 'replace') IS NOT NULL;
+COMMIT;
+SELECT story(:'redriven');
+SELECT consumer_group, outcome FROM queue_history('twins', :'killed') ORDER BY 1;
+SELECT consumer_group, payload, state FROM qlog_messages WHERE queue = 'twins' ORDER BY 1, payload::text;
+SELECT queue_drop('twins');
+
 -- A new queue does not inherit the history of a dropped one with its name.
 SELECT queue_drop('lives'), queue_drop('ends');
 SELECT queue_create('lives');

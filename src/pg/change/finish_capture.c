@@ -34,12 +34,26 @@ changed_lease_of(const QcHolder *holder)
 	return holder == NULL || holder->flight == NULL ? NULL : QC_AT(qlog_state, QcLease, holder->flight->lease);
 }
 
+/* A replacement overrides the earlier requests for its twin, but a dead letter that one of them has made stays. */
+static bool
+changed_has_died(const QlogFinish *request, const QcHolder *holder)
+{
+	for (const QlogFinish *earlier = request; request->is_replaced && holder != NULL && earlier->previous != 0;)
+	{
+		earlier = &qlog_stage.finishes[earlier->previous - 1];
+		if (earlier->dies && earlier->partition == request->partition && earlier->position == request->position &&
+			(earlier->group == QLOG_ALL_GROUPS || earlier->group == holder->group->id))
+			return true;
+	}
+	return request->dies;
+}
+
 static QcPastKind
-changed_kind_of(const QlogFinish *request)
+changed_kind_of(const QlogFinish *request, const QcHolder *holder)
 {
 	if (request->due != QLOG_DELETE)
 		return QC_PAST_POSTPONED;
-	if (request->dies)
+	if (changed_has_died(request, holder))
 		return QC_PAST_DEAD;
 	if (request->is_replaced)
 		return QC_PAST_REPLACED;
@@ -50,7 +64,7 @@ void
 qlog_finish_capture(const QlogFinish *request, const QcPartition *partition, const QcHolder *holder, bool is_first)
 {
 	const QcQueue *queue = QC_AT(qlog_state, QcQueue, partition->queue);
-	QlogEvent	event = {.kind = changed_kind_of(request), .queue = qlog_recording_in_state(queue)};
+	QlogEvent	event = {.kind = changed_kind_of(request, holder), .queue = qlog_recording_in_state(queue)};
 	const QcLease *lease = event.kind == QC_PAST_POSTPONED || event.kind == QC_PAST_ACKED_BY_DELETE ? changed_lease_of(holder) : NULL;
 	QlogEventJob job = {.partition = partition->id, .position = request->position, .id = request->id, .dedup = request->dedup};
 	uint64		place[] = {request->partition, request->position};
@@ -61,6 +75,10 @@ qlog_finish_capture(const QlogFinish *request, const QcPartition *partition, con
 	 * consumer keeps a message.
 	 */
 	if (event.kind == QC_PAST_POSTPONED && (lease == NULL || request->due <= qlog_now() || queue->options.value[QC_OPT_NUMBERED] != 0))
+		return;
+
+	/* The other groups would only have passed over a letter that was redriven to one. */
+	if (request->addressee != 0 && holder != NULL && holder->group->id != request->addressee - 1)
 		return;
 
 	/* The id of a damaged message is not known, and its place stands in for it. */

@@ -726,6 +726,7 @@ finish_claim_twins(Finisher *f)
 		if (!qlog_twin_get_replacer(i, &dedup))
 			continue;
 		qlog_dedup_pass_spent(&dedup, qlog_twin_is_spent, &passed);
+		request.addressee = qlog_twin_addressee(&dedup, &passed);
 		request.queue = dedup.queue;
 		request.dedup = qc_past_dedup_of_hash(dedup.hash);
 		qlog_capture_reserve();

@@ -256,6 +256,24 @@ qlog_twin_of_replacer(const QlogDedup *dedup, QcDedupTwin *twin)
 	qlog_unlock_state();
 }
 
+uint32
+qlog_twin_addressee(const QlogDedup *dedup, const QcDedupPassed *passed)
+{
+	QcDedupTwin twin = {.verdict = QC_DEDUP_VOID};
+	QlogCopy	copy;
+
+	qlog_lock_state();
+	if (qlog_dedup_may_be_routed(dedup->queue))
+		qlog_dedup_twin(dedup, passed, &twin);
+	qlog_unlock_state();
+	if (twin.verdict != QC_DEDUP_TAKEN || !twin_look(dedup->queue, &twin.cell, &copy))
+		return 0;
+	twin_read(&copy);
+	if (copy.only == QLOG_NO_SUCH_GROUP)
+		return PG_UINT32_MAX;
+	return copy.only == QLOG_ALL_GROUPS ? 0 : (uint32) copy.only + 1;
+}
+
 /* If the twin moves meanwhile, its copy has a new cell. An unsettled entry waits for no other transaction. */
 bool
 qlog_twin_find_replaced(const QlogDedup *dedup, QlogCopy *copy)
@@ -352,6 +370,7 @@ qlog_twin_delete_changed(void)
 			continue;
 		qlog_twin_check_replacer(&dedup, twin.cell.id);
 		request.is_replaced |= request.due != QLOG_DELETE || request.dies;
+		request.addressee = request.addressed && request.group != QLOG_ALL_GROUPS ? request.group + 1 : 0;
 		request.group = QLOG_ALL_GROUPS;
 		request.due = QLOG_DELETE;
 		request.dies = false;

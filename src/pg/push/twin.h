@@ -21,6 +21,9 @@ extern bool qlog_twin_is_spent(uint64 queue, const QcDedupCell *twin);
 /* Look up the twin that a push replaces. May read messages. Takes the state lock. */
 extern void qlog_twin_of_replacer(const QlogDedup *dedup, QcDedupTwin *twin);
 
+/* Return QlogFinish.addressee for that twin. May read it. Takes the state lock. */
+extern uint32 qlog_twin_addressee(const QlogDedup *dedup, const QcDedupPassed *passed);
+
 /* Delete the transaction's earlier push with this dedup id, if there is one. *dedup gets a free key. */
 extern void qlog_twin_replace_own(QlogDedup *dedup, const QcMessage *message);
 

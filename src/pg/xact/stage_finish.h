@@ -25,6 +25,8 @@ typedef struct QlogFinish
 	int64		due;			/* microseconds since the Unix epoch, or QLOG_DELETE */
 	uint32		group;			/* id, or QLOG_ALL_GROUPS */
 	uint32		previous;		/* index + 1 of the previous request with this key */
+	uint32		addressee;		/* id + 1 of the only group to which a replaced message was sent,
+								 * or 0 */
 	CommandId	command;		/* of the DELETE or UPDATE; InvalidCommandId for a function */
 	bool		in_place:1;		/* prefer the group's cursor to a gap or a copy, as an answer does */
 	bool		addressed:1;	/* the message is for this group alone, and others pass over it */

@@ -82,22 +82,23 @@ qlog_dedup_pass(QcDedupPassed *passed, const QcDedupTwin *twin)
 	return passed->count < QC_DEDUP_DEPTH;
 }
 
+bool
+qlog_dedup_may_be_routed(uint64 queue_id)
+{
+	const QcQueue *queue = qc_queue_by_id(qlog_state, queue_id);
+
+	return queue != NULL && queue->ngroups > 1 && qlog_dedup_may_be_shared(queue_id);
+}
+
 /* Might the newest unfinished twin that is not passed be spent, and hide another? Takes the state lock. */
 static bool
 twins_are_two(const QlogDedup *dedup, const QcDedupPassed *passed, QcDedupTwin *newest)
 {
 	QcDedupPassed both = *passed;
 	QcDedupTwin older = {.verdict = QC_DEDUP_VOID};
-	const QcQueue *queue;
 
 	qlog_lock_state();
-	queue = qc_queue_by_id(qlog_state, dedup->queue);
-
-	/*
-	 * The state cannot tell that a letter was redriven to one group, and means nothing to the
-	 * others.
-	 */
-	if (queue != NULL && queue->ngroups > 1 && qlog_dedup_may_be_shared(dedup->queue))
+	if (qlog_dedup_may_be_routed(dedup->queue))
 	{
 		qlog_dedup_twin(dedup, passed, newest);
 		if (newest->verdict == QC_DEDUP_TAKEN && newest->lingers && qlog_dedup_pass(&both, newest) && both.count > passed->count)

@@ -36,6 +36,9 @@ extern void qlog_dedup_older(const QlogDedup *dedup, QcDedupPassed *passed, QcDe
 /* Look up the twin that a push replaces: the newest unfinished one that is not passed, or else the newest. */
 extern void qlog_dedup_twin(const QlogDedup *dedup, const QcDedupPassed *passed, QcDedupTwin *twin);
 
+/* May a twin be a letter that was redriven to one of several groups? Only its record tells that it means nothing to the others. */
+extern bool qlog_dedup_may_be_routed(uint64 queue);
+
 /* List the spent twins that hide an unfinished one from a push that replaces. Takes the state lock. */
 extern void qlog_dedup_pass_spent(const QlogDedup *dedup, QlogIsSpent is_spent, QcDedupPassed *passed);
 
