@@ -40,7 +40,7 @@ DECLARE
 	before timestamptz := clock_timestamp();
 BEGIN
 	PERFORM queue_fail(lease, sqlstate => code);
-	RETURN (SELECT coalesce(visible_at - delay BETWEEN before - interval '1 ms' AND clock_timestamp(), clock_timestamp() > before + delay)
+	RETURN (SELECT coalesce(nullif(visible_at, pushed_at) - delay BETWEEN before - interval '1 ms' AND clock_timestamp(), clock_timestamp() > before + delay)
 		FROM qlog_messages WHERE queue = 'fail');
 END $$;
 CALL anew('{}');
