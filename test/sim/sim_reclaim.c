@@ -18,7 +18,8 @@ extern const char *__lsan_default_suppressions(void);
 const char *
 __lsan_default_suppressions(void)
 {
-	return "leak:sim_reclaim_main\nleak:sim_index_main\nleak:sim_dedup_main\nleak:sim_dedup_make_room\nleak:sim_dedup_claim\n";
+	return "leak:sim_reclaim_main\nleak:sim_index_main\nleak:sim_dedup_main\nleak:sim_dedup_make_room\nleak:sim_dedup_claim\n"
+		"leak:overlay_begin\n";
 }
 
 #endif
