@@ -899,6 +899,9 @@ sub do_repeat
 	return unless @remembered;
 	my ($queue, $partition, $id, $message) = @{ pick(@remembered) };
 
+	# A delete may have freed the id for its own transaction already.
+	return if $client->{tx} && grep { $_->{deletes} && $ids{ $_->{queue} }{ $_->{n} } eq $message } @{ $client->{finishes} };
+
 	# Other ids drive this one out of memory and into the files.
 	$node->sql("select count(queue_push('flood', '0', dedup_id => '$steps.' || g)) from generate_series(1, 2500) g") if rand() < 0.1;
 	my $answer = value($client, "select queue_push('$name{$queue}', '0', '$partition', '$id')");
