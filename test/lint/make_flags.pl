@@ -37,7 +37,7 @@ chmod 0555, "$dir/closed";
 my @calls = grep { /^compiler / } commands(q{PG_CFLAGS='-DOF_C -Wundef' PG_CPPFLAGS='-DOF_CPP -DNDEBUG' PG_LDFLAGS=-L/of/ld});
 my @compilations = grep { / -c / } @calls;
 my @links = grep { !/ -c / } @calls;
-my @sources = glob 'src/{core/*,pg/*,store,bin}/*.c';
+my @sources = glob 'src/{core/*,pg/*,store,bin}/*.c src/pg/shared/precompiled.h';
 
 is(scalar @compilations, scalar @sources, 'each source file is compiled');
 is(lacking($_, @compilations), 0, "each compilation has $_") foreach qw(-DOF_C -Wundef -DOF_CPP);
