@@ -6,6 +6,7 @@
 
 #include "catalog/pg_type_d.h"
 #include "utils/array.h"
+#include "utils/hsearch.h"
 #include "utils/uuid.h"
 
 #include "pg/answer/dead_letter.h"
@@ -16,6 +17,7 @@
 #include "pg/scan/backlog.h"
 
 #include "core/format/number.h"
+#include "core/past/filter.h"
 
 /* Arguments. */
 enum
@@ -37,6 +39,11 @@ enum
 
 #define OUTCOME_WORD(NAME, name) " \"" name "\""
 
+/* The ends of a delivery that leave its job unfinished. */
+#define RETURNS (QC_PAST_BIT(QC_PAST_FAILED) | QC_PAST_BIT(QC_PAST_CONFLICT) | QC_PAST_BIT(QC_PAST_UNAVAILABLE) | \
+	QC_PAST_BIT(QC_PAST_POSTPONED) | QC_PAST_BIT(QC_PAST_ROLLED_BACK) | QC_PAST_BIT(QC_PAST_ROLLED_BACK_IN_CONFLICT) | \
+	QC_PAST_BIT(QC_PAST_LEASE_EXPIRED))
+
 PG_FUNCTION_INFO_V1(queue_history);
 PG_FUNCTION_INFO_V1(queue_history_gaps);
 
@@ -48,7 +55,23 @@ typedef struct HistoryCall
 	bool		shows_errors;	/* no REVOKE has closed them to the role */
 	uint64		nrows;
 	int64		oldest;			/* of these */
+	const QlogPastQuery *query; /* of queue_history, and what it searches */
+	const QlogPastSnapshot *snapshot;
 } HistoryCall;
+
+/* A job of one consumer group. */
+typedef struct JobKey
+{
+	uint8		id[QC_ID_SIZE];
+	uint64		group;			/* a hash of its name */
+} JobKey;
+
+/* The expiry of a job that has had an attempt. Its event owns its strings. */
+typedef struct TriedExpiry
+{
+	JobKey		key;
+	QcPastRow	event;
+} TriedExpiry;
 
 /* Return the kinds of rows that have the outcome of this name. */
 static uint32
@@ -136,6 +159,56 @@ history_time_in(const uint8 *id)
 	return id[6] >> 4 == 7 || qc_id_is_numbered(id) ? qc_id_micros(id) : 0;
 }
 
+static JobKey
+history_key_of(const QcPastRow *row)
+{
+	JobKey		key = {.group = row->group.len == 0 ? 0 : qc_past_key(row->group.bytes, row->group.len)};
+
+	memcpy(key.id, row->id, QC_ID_SIZE);
+	return key;
+}
+
+static QcStr
+history_copy_name(QcStr name)
+{
+	if (name.bytes != nullptr)
+		name.bytes = memcpy(palloc(name.len), name.bytes, name.len);
+	return name;
+}
+
+/* The last condition of a search, which no row meets: move a job's expiry up to this end of its delivery. */
+static bool
+history_defer_expiry(void *context, const QcPastRow *row)
+{
+	JobKey		key = history_key_of(row);
+	TriedExpiry *expiry = hash_search(context, &key, HASH_FIND, nullptr);
+
+	if (expiry != nullptr)
+		expiry->event.at = Max(expiry->event.at, row->at);
+	return false;
+}
+
+/*
+ * Pass on a table of TriedExpiry, of which none is before `since`. A job whose attempt has outlasted its time to live
+ * expires at the end of that attempt. Only the history has that time, perhaps in a row that the caller has not asked for.
+ * The sort puts the expiry behind that row, because its kind is higher.
+ */
+static void
+history_add_tried(const HistoryCall *history, HTAB *tried, int64 since, QcPastVisitor consider, void *search)
+{
+	const QlogPastQuery *asked = history->query;
+	QlogPastQuery returns = {.kinds = RETURNS, .flags = QC_PAST_LISTED, .queue = asked->queue, .id = asked->id, .dedup = asked->dedup,
+		.partition = asked->partition, .since = Max(since, asked->since), .until = PG_INT64_MAX, .accepts = history_defer_expiry, .context = tried};
+	HASH_SEQ_STATUS walk;
+
+	if (hash_get_num_entries(tried) == 0)
+		return;
+	qlog_past_search(history->snapshot, &returns, nullptr);
+	hash_seq_init(&walk, tried);
+	for (const TriedExpiry *expiry; (expiry = hash_seq_search(&walk)) != nullptr;)
+		consider(search, &expiry->event);
+}
+
 /*
  * An expiry is recorded by the pop that reaches the message, which may take long, whereas qlog_messages hides the
  * message at once. So a search for certain jobs takes their rows from the backlog meanwhile. This runs after the
@@ -155,6 +228,9 @@ history_add_expired(void *context, QcPastVisitor consider, void *search)
 	QlogQueue	queue;
 	QlogListed	listed;
 	QlogBacklog *scan;
+	HASHCTL		sizes = {.keysize = sizeof(JobKey), .entrysize = sizeof(TriedExpiry), .hcxt = CurrentMemoryContext};
+	HTAB	   *tried;
+	int64		tried_since = PG_INT64_MAX;
 
 	if (filter.ids.given)
 		id = (QlogName) {(const char *) PG_GETARG_UUID_P(ARG_MESSAGE_ID)->data, QC_ID_SIZE};
@@ -169,18 +245,31 @@ history_add_expired(void *context, QcPastVisitor consider, void *search)
 	qlog_queue_require(qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE)), &queue);
 	if (queue.options.value[QC_OPT_HISTORY] == 0 || !qlog_list_get(queue.id, &listed) || listed.damaged)
 		return;
+	tried = hash_create("qlog expired jobs", 16, &sizes, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 	scan = qlog_backlog_begin(&listed, &filter);
 	for (const QlogBacklogRow *row; (row = qlog_backlog_next(scan)) != nullptr;)
 	{
 		QcPastRow	event = {.kind = QC_PAST_EXPIRED, .flags = QC_PAST_LISTED, .queue = history->call.scope.only->past_id,
 			.dedup = qc_past_dedup(&row->message), .group = {(const uint8 *) row->group.text, row->group.len},
-			.partition = qlog_event_str(row->partition.text, row->partition.len)};
+			.partition = qlog_event_str(row->partition.text, row->partition.len), .at = row->message.expires_at};
+		JobKey		key;
 
-		/* The push or an attempt may have outlasted the time to live, and must come first. */
-		event.at = row->attempt == 0 ? Max(row->message.expires_at, row->visible_at) : qlog_now();
 		memcpy(event.id, row->message.id, QC_ID_SIZE);
-		consider(search, &event);
+		if (row->attempt == 0)
+		{
+			/* The push may have outlasted the time to live, and must come first. */
+			event.at = Max(event.at, row->visible_at);
+			consider(search, &event);
+			continue;
+		}
+		key = history_key_of(&event);
+		event.group = history_copy_name(event.group);
+		event.partition = history_copy_name(event.partition);
+		((TriedExpiry *) hash_search(tried, &key, HASH_ENTER, nullptr))->event = event;
+		tried_since = Min(tried_since, event.at);
 	}
+	history_add_tried(history, tried, tried_since, consider, search);
+	hash_destroy(tried);
 }
 
 /* QcPastVisitor: return a row of queue_history. A death without an error gets the server's reason, which quotes nothing. */
@@ -244,6 +333,8 @@ queue_history(PG_FUNCTION_ARGS)
 		(query.id != nullptr || query.dedup != 0 || query.partition.bytes != nullptr))
 		query.add_rows = history_add_expired;
 	snapshot = qlog_past_snapshot();
+	history.query = &query;
+	history.snapshot = &snapshot;
 	qlog_past_search(&snapshot, &query, history_put_event);
 	qlog_past_warn_of_gaps(&history.call.scope, &snapshot, history_concerned_since(&history, &query, !PG_ARGISNULL(ARG_SINCE), snapshot.horizon),
 						   query.until, query.kinds);

@@ -170,6 +170,34 @@ is($node->sql($late), '', 'a running job has not expired');
 $node->sql("select queue_nack($lease)");
 is($node->sql($late), 'failed, expired', 'an expiry that no pop has reached follows the failure that outlasted it');
 
+# Two jobs expire in two groups. The group "early" fails both in time, and "slow" fails the first one too late.
+$node->sql(q{select queue_create('tried', '{"retry_delay": "1 h"}'), queue_subscribe('tried', 'early'), queue_subscribe('tried', 'slow')});
+my @tried = split /\n/, $node->sql(q{select queue_push('tried', '1', ttl => '30 min') from generate_series(1, 2)});
+my @ends = split /\n/, $node->sql(q{select expires_at from qlog_messages where queue = 'tried' and consumer_group = 'early' order by position});
+$node->sql(q{select queue_nack(min(lease_id)) from queue_pop('tried', 2, consumer_group => 'early')});
+$lease = $node->sql(q{select min(lease_id) from queue_pop('tried', 2, consumer_group => 'slow', lease => '1 h')});
+$node->sql("select queue_nack($lease, '{$tried[1]}')");
+advance('31 min');
+$node->sql("select queue_nack($lease); select queue_trace('tried', '$tried[0]', 'afterwards')");
+my $failed_at = $node->sql("select ended_at from queue_history('tried', '$tried[0]', outcomes => '{failed}') where consumer_group = 'slow'");
+
+# Returns the times of their expiries in both groups, as a search with these further arguments finds them.
+sub expiries
+{
+	my ($arguments) = @_;
+
+	return $node->sql("select string_agg(ended_at::text, ', ' order by consumer_group, message_id <> '$tried[0]')
+		from queue_history('tried', partition => '', $arguments) where outcome = 'expired' and consumer_group in ('early', 'slow')");
+}
+
+my $expiries = "$ends[0], $ends[1], $failed_at, $ends[1]";
+is(expiries('outcomes => null'), $expiries, 'a job expires at the end of its time to live, or of the attempt that outlasted it');
+advance('1 min');
+filed();
+is(expiries("outcomes => '{expired}'"), $expiries, 'a later search finds the same times, also without the failures');
+is(expiries("until => '$failed_at'"), "$ends[0], $ends[1], $ends[1]", 'the end of the period does not move an expiry');
+is(expiries("since => '$failed_at'"), $failed_at, 'nor does its beginning');
+
 $node->sql(q{alter system set qlog.history_max_size = 0; select pg_reload_conf()});
 advance('1 min');
 job('not wanted', 'ack');
