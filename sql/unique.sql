@@ -272,7 +272,7 @@ CREATE FUNCTION pg_temp.redriven(q text, until text, groups int, letters int) RE
 		(format('SELECT FROM queue_redrive(%L)', q)), (format('SELECT FROM pg_temp.drain(%L)', q)) $$;
 \set ECHO none
 SELECT pg_temp.redriven(concat_ws(' ', 'hid', until, groups, letters), until, groups, letters)
-FROM unnest('{done,window}'::text[]) until, generate_series(1, 2) groups, unnest('{1,3}'::int[]) letters \gexec
+FROM unnest('{done,window}'::text[]) until, generate_series(1, 2) groups, unnest('{1,3,15}'::int[]) letters \gexec
 \set ECHO all
 CREATE TEMP TABLE hid AS SELECT queue FROM qlog_queues WHERE queue LIKE 'hid %' ORDER BY 1;
 SELECT count(pg_temp.push(queue, 3)) FROM hid;
