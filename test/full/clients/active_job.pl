@@ -72,6 +72,19 @@ sub await
 	return $node->wait_until(sub { holds($condition) || (!is_alive() && die 'the worker has ended: ' . $app->output) }, $condition);
 }
 
+# Kills the worker, lets its leases expire, and starts another.
+sub crash
+{
+	my $own = $db->value('select pg_backend_pid()');
+
+	$worker->signal('KILL');
+	$worker->finish;
+	$node->safe_psql('shop', "select pg_terminate_backend(pid, 60000) from pg_stat_activity where usename = 'app' and pid <> $own");
+	$db->value("select count(queue_renew(lease_id, '1 ms')) from qlog_leases");
+	$node->wait_until(sub { holds('sum(leased) = 0 from qlog_stat_queues') }, 'the leases to expire');
+	return start(STOP_TIMEOUT => 1);
+}
+
 sub stops_ok
 {
 	$worker->signal('TERM');
@@ -421,16 +434,48 @@ case 'a third attempt joins a long job that has overtaken it, and mails go on' =
 	ends_with('long mail third third', '');
 };
 
+case 'a last attempt that follows an expiry waits for the running jobs' => sub {
+	$db->value(q{select queue_create('lasts', '{"retry_limit": 1, "retry_delay": 0, "lease": "1 h"}');
+		select queue_push('lasts', '{"job_class": "Script", "arguments": ["last", "hold"]}')});
+	lose('lasts', 1, 1);
+	job('killer', 'hold');
+	await_held(1);
+	$db->value("select queue_rename('lasts', 'active_job.lasts')");
+	await(q{exists (select from notes where name = 'last')
+		or exists (select from qlog_messages where queue = 'active_job.lasts' and state = 'retrying' and visible_at > now())});
+	$db->value("select queue_pause('active_job.lasts', 'pop')");
+	await(q{exists (select from notes where name = 'last') or not exists (select from qlog_leases where queue = 'active_job.lasts')});
+	crash();
+	$db->value("delete from held; select queue_resume('active_job.lasts')");
+	ends_with('killer last', 'killer');
+};
+
+case 'a last attempt runs when a long job has ended, and mails go on meanwhile' => sub {
+	$db->value(q{select queue_push('recalled', '{"job_class": "Script", "arguments": ["last"]}'),
+		queue_set('recalled', 'retry_limit', '1')});
+	lose('recalled', 1, 1);
+	job('long', 'hold');
+	await_held(1);
+	$db->value("select queue_rename('recalled', 'active_job.recalled')");
+	await(q{exists (select from notes where name = 'last')
+		or exists (select from qlog_messages where queue = 'active_job.recalled' and state = 'retrying' and visible_at > now())});
+	is($db->value(q{select string_agg(name, ' ') from notes}), 'long', 'the last attempt waits');
+	job('mail');
+	await("count(*) = 1 from notes where name = 'mail'");
+	$db->value('delete from held');
+	ends_with('last long mail', '');
+};
+
 case 'for a suspect, the worker waits only once for the same long job' => sub {
 	job('a', q{
 		waits, turns = 0, QlogAdapter::Turns.new
 		long = Thread.new { sleep }
 		long.define_singleton_method(:join) { |_| waits += 1 }
-		turns.pass([])
+		turns.delay_of(QlogAdapter::Message.new, [long])
 		3.times { turns.clear([long]); sleep 0.01 }
 		note "waits=#{waits}"
 		long.kill.value
-		turns.clear([long]) while turns.for_others?});
+		sleep 0.01 until turns.clear([long])});
 	ends_with('a waits=1', '');
 };
 
