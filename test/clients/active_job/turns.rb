@@ -18,6 +18,7 @@ Job = Struct.new(:name, :seconds, :attempt, :queue, :pushed_at, :visible_at, :st
                  :qlog_message) do
   def ends_at = started_at + seconds
   def waited = started_at - pushed_at
+  def ready? = !started_at && visible_at <= QlogAdapter.now
   def alive? = started_at && QlogAdapter.now < ends_at
   def overlaps?(other) = started_at < other.ends_at && other.started_at < ends_at
 
@@ -31,7 +32,7 @@ end
 Server = Struct.new(:jobs) do
   def take(first_queue: nil, **)
     QlogAdapter.now += 0.01
-    ids = jobs.each_index.select { !jobs[_1].started_at && jobs[_1].visible_at <= QlogAdapter.now }
+    ids = jobs.each_index.select { jobs[_1].ready? }
     ids.empty? ? wait : message_of(ids.find { jobs[_1].queue == first_queue } || ids.first)
   end
 

@@ -72,8 +72,8 @@ sub await
 	return $node->wait_until(sub { holds($condition) || (!is_alive() && die 'the worker has ended: ' . $app->output) }, $condition);
 }
 
-# Kills the worker, lets its leases expire, and starts another.
-sub crash
+# Kills the worker and lets its leases expire, which no job may die of.
+sub crash_ok
 {
 	my $own = $db->value('select pg_backend_pid()');
 
@@ -82,7 +82,22 @@ sub crash
 	$node->safe_psql('shop', "select pg_terminate_backend(pid, 60000) from pg_stat_activity where usename = 'app' and pid <> $own");
 	$db->value("select count(queue_renew(lease_id, '1 ms')) from qlog_leases");
 	$node->wait_until(sub { holds('sum(leased) = 0 from qlog_stat_queues') }, 'the leases to expire');
-	return start(STOP_TIMEOUT => 1);
+	return is($db->value('select sum(dead) from qlog_stat_queues'), 0, 'the crash makes no dead letter');
+}
+
+# Starts a guest that holds. Returns a function that lets a job named "last" come for its last attempt.
+sub guest_and_last_attempt
+{
+	my ($queue) = @_;
+
+	$db->value(qq{select queue_create('$queue-guest', '{"retry_delay": 0}'), queue_create('$queue', '{"retry_limit": 1, "retry_delay": 0}');
+		select queue_push('$queue-guest', '{"job_class": "Script", "arguments": ["guest", "hold"]}'),
+			queue_push('$queue', '{"job_class": "Script", "arguments": ["last"]}')});
+	lose("$queue-guest", 1, 2);
+	$db->value("select queue_nack(lease_id) from queue_pop('$queue')");
+	$db->value("select queue_rename('$queue-guest', 'active_job.$queue-guest')");
+	await_held(1);
+	return sub { $db->value("select queue_rename('$queue', 'active_job.$queue')") };
 }
 
 sub stops_ok
@@ -438,6 +453,7 @@ case 'a last attempt that follows an expiry waits for the running jobs' => sub {
 	$db->value(q{select queue_create('lasts', '{"retry_limit": 1, "retry_delay": 0, "lease": "1 h"}');
 		select queue_push('lasts', '{"job_class": "Script", "arguments": ["last", "hold"]}')});
 	lose('lasts', 1, 1);
+	$db->value("select queue_set('active_job.default', 'retry_limit', '1')");
 	job('killer', 'hold');
 	await_held(1);
 	$db->value("select queue_rename('lasts', 'active_job.lasts')");
@@ -445,15 +461,17 @@ case 'a last attempt that follows an expiry waits for the running jobs' => sub {
 		or exists (select from qlog_messages where queue = 'active_job.lasts' and state = 'retrying' and visible_at > now())});
 	$db->value("select queue_pause('active_job.lasts', 'pop')");
 	await(q{exists (select from notes where name = 'last') or not exists (select from qlog_leases where queue = 'active_job.lasts')});
-	crash();
+	crash_ok();
 	$db->value("delete from held; select queue_resume('active_job.lasts')");
-	ends_with('killer last', 'killer');
+	start(STOP_TIMEOUT => 1);
+	ends_with('killer killer last', '');
 };
 
 case 'a last attempt runs when a long job has ended, and mails go on meanwhile' => sub {
 	$db->value(q{select queue_push('recalled', '{"job_class": "Script", "arguments": ["last"]}'),
 		queue_set('recalled', 'retry_limit', '1')});
 	lose('recalled', 1, 1);
+	$db->value("select queue_set('active_job.default', 'retry_limit', '1')");
 	job('long', 'hold');
 	await_held(1);
 	$db->value("select queue_rename('recalled', 'active_job.recalled')");
@@ -465,6 +483,55 @@ case 'a last attempt runs when a long job has ended, and mails go on meanwhile' 
 	$db->value('delete from held');
 	ends_with('last long mail', '');
 };
+
+case "the recall of a last attempt ends a worker's delay, but no longer one" => sub {
+	$db->value(q{select queue_push('put_off', to_json(n)) from unnest(array[10, 3600]) n});
+	$db->value(q{select queue_nack(lease_id) from queue_pop('put_off', 2) limit 1});
+	$db->value(q{update qlog_messages set visible_at = now() + payload::text::interval where queue = 'put_off'});
+	job('a', q{
+		suspects = QlogAdapter::Suspects.new(QlogAdapter::Connection.new { true })
+		db.select_values("SELECT message_id FROM qlog_messages WHERE queue = 'put_off'").each do |id|
+		  suspects.recall(QlogAdapter::Message.new(nil, id, nil, 2, 0, nil, 'put_off'))
+		end
+		db.select_values("SELECT payload::text FROM queue_pop('put_off', 2, auto_ack => true)").each { note _1 }});
+	await("count(*) = 0 from qlog_messages where state <> 'dead' and queue = 'active_job.default'");
+	is($db->value(q{select string_agg(name, ' ' order by name) from notes}), '10 a', 'only the job that was put off is popped');
+};
+
+# The lock stops the worker at its first statement after the pop.
+case 'a guest kills no last attempt that is on its way back' => sub {
+	my $let_come = guest_and_last_attempt('returning');
+	my $owner = QlogWire->to($node, dbname => 'shop');
+
+	$owner->value('begin; alter foreign table qlog.qlog_messages owner to current_user');
+	$let_come->();
+	await("count(*) = 1 from pg_locks where relation = 'qlog_messages'::regclass and not granted");
+	$worker->signal('KILL');
+	$owner->value("select count(pg_terminate_backend(pid, 60000)) from pg_locks where relation = 'qlog.qlog_messages'::regclass and not granted");
+	$owner->value('rollback');
+	crash_ok();
+	$db->value('delete from held');
+	start(STOP_TIMEOUT => 1);
+	ends_with('guest guest last', '');
+};
+
+foreach my $state (qw(retrying delayed))
+{
+	case "mails pass a last attempt that is $state beside a guest" => sub {
+		my $let_come = guest_and_last_attempt($state);
+
+		$node->safe_psql('shop', 'revoke update on qlog.qlog_messages from public') if $state eq 'delayed';
+		$db->value("select queue_set('active_job.default', 'retry_limit', '1')");
+		$let_come->();
+		ok(await("count(*) = 1 from qlog_messages where queue = 'active_job.$state' and state = '$state' and visible_at > now()"), 'it is put off');
+		job('mail');
+		await("count(*) = 1 from notes where name = 'mail'");
+		is($db->value(q{select string_agg(name, ' ' order by name) from notes}), 'guest mail', 'only the mail runs beside the guest');
+		$db->value('delete from held');
+		ends_with('guest last mail', '');
+		$node->safe_psql('shop', 'grant update on qlog.qlog_messages to public');
+	};
+}
 
 case 'for a suspect, the worker waits only once for the same long job' => sub {
 	job('a', q{
