@@ -132,8 +132,7 @@ dump_append_queues(StringInfo json)
 static bool
 dump_is_possible(void)
 {
-	return qlog_shared != NULL && !qlog_shared->no_launcher &&
-		pg_atomic_read_u32(&qlog_shared->gate) != QLOG_GATE_FAILED;
+	return qlog_shared != NULL && !qlog_shared->no_launcher && !qlog_gate_start_fails();
 }
 
 /* Return all rows of 1.0 as a JSON array. Tables must remain dumpable while qlog is out of service. */

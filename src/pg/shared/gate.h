@@ -30,6 +30,9 @@ extern void qlog_gate_check(void);
 /* Wait like qlog_gate_check, but return false if qlog is out of service. It must be preloaded. */
 extern bool qlog_gate_serves(void);
 
+/* Has the start failed? Waits like qlog_gate_check for one that is under way. qlog must be preloaded. */
+extern bool qlog_gate_start_fails(void);
+
 /* If this is set, the next qlog_enter or qlog_enter_read on a primary calls it. It stays set until it clears itself. */
 extern void (*qlog_at_next_enter) (void);
 

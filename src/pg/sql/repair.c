@@ -37,7 +37,6 @@
 #include "pg/log/heartbeat.h"
 #include "pg/damage/damage.h"
 #include "pg/damage/from_wal.h"
-#include "pg/damage/refused_start.h"
 #include "pg/damage/verify.h"
 #include "pg/log/room.h"
 #include "pg/shared/gate.h"
@@ -466,7 +465,7 @@ qlog_repair(PG_FUNCTION_ARGS)
 
 	qlog_admin_check(fcinfo, QLOG_SUPERUSERS);
 	repair.dry_run = PG_ARGISNULL(ARG_DRY_RUN) || PG_GETARG_BOOL(ARG_DRY_RUN);
-	if (PG_ARGISNULL(ARG_QUEUE) && qlog_refused_start_stands())
+	if (PG_ARGISNULL(ARG_QUEUE) && qlog_shared != NULL && qlog_gate_start_fails())
 	{
 		PreventCommandIfReadOnly("qlog_repair()");
 		InitMaterializedSRF(fcinfo, 0);

@@ -4,6 +4,7 @@
 use strict;
 use warnings;
 
+use IPC::Run ();
 use PostgreSQL::Test::Utils;
 use QlogNode;
 use Test::More;
@@ -107,10 +108,21 @@ push_each($queue, 'a', 7);
 push_each($other, '', 8);
 $node->kill9_everything;
 QlogNode::patch($system, index(slurp_file($system), 'lost key'), "\0" x 8);
+$node->append_conf('postgresql.conf', "qlog.debug_stop = 'start-before-refusal'");
 $node->start;
 my $report = q{select coalesce(queue, '?'), first_position, messages from qlog_repair(NULL, %s) where first_position is not null order by 1};
-my $announced = $node->sql(sprintf $report, 'true');
+my ($announced, $definitions);
 
+# These calls come before the start has failed, and wait for its result.
+my @calls = map { IPC::Run::start([ 'psql', '-XAtq', '-d', $node->connstr('postgres'), '-c', $_->[0] ], '<', \undef, '>', $_->[1], '2>', \my $said) }
+  [ sprintf($report, 'true'), \$announced ], [ 'select qlog_dump_definitions(NULL)', \$definitions ];
+$node->poll_sql(q{select count(*) from pg_stat_activity where backend_type = 'client backend' and wait_event_type = 'Extension'}, 2);
+append_to_file($node->data_dir . '/pgsql_tmp.qlog_go_on', '');
+$_->finish foreach @calls;
+chomp($announced, $definitions);
+$node->append_conf('postgresql.conf', "qlog.debug_stop = ''");
+
+is($definitions, '[]', 'a dump that meets a failing start goes on without the queues');
 is($announced, '?|0|2', 'a dry run counts the messages of that key, in the logs and in the WAL');
 is($node->sql('select sum(messages) from qlog_repair(NULL)'), 2, 'each of them once');
 like($node->sql('select action from qlog_repair(NULL)'), qr/^1 commits would be kept without some of their messages.*lower bound/ms, 'and says what it cannot count');
