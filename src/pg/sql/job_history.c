@@ -7,6 +7,7 @@
 #include "catalog/pg_type_d.h"
 #include "utils/array.h"
 #include "utils/hsearch.h"
+#include "utils/memutils.h"
 #include "utils/uuid.h"
 
 #include "pg/answer/dead_letter.h"
@@ -44,6 +45,9 @@ enum
 	QC_PAST_BIT(QC_PAST_POSTPONED) | QC_PAST_BIT(QC_PAST_ROLLED_BACK) | QC_PAST_BIT(QC_PAST_ROLLED_BACK_IN_CONFLICT) | \
 	QC_PAST_BIT(QC_PAST_LEASE_EXPIRED))
 
+/* So many expiries share one search for the ends of deliveries. They take about 10 MB. */
+#define EXPIRIES_MAX 50000
+
 PG_FUNCTION_INFO_V1(queue_history);
 PG_FUNCTION_INFO_V1(queue_history_gaps);
 
@@ -66,12 +70,20 @@ typedef struct JobKey
 	uint64		group;			/* a hash of its name */
 } JobKey;
 
-/* The expiry of a job that has had an attempt. Its event owns its strings. */
-typedef struct TriedExpiry
+/* The expiry of a job that no pop has reached. */
+typedef struct Expiry
 {
 	JobKey		key;
 	QcPastRow	event;
-} TriedExpiry;
+} Expiry;
+
+/* The expiries whose times have yet to be compared with the ends of deliveries. */
+typedef struct Expiries
+{
+	MemoryContext memory;		/* of the table and of its events' strings */
+	HTAB	   *jobs;			/* of Expiry; null if there is none */
+	int64		since;			/* the earliest of them */
+} Expiries;
 
 /* Return the kinds of rows that have the outcome of this name. */
 static uint32
@@ -181,32 +193,55 @@ static bool
 history_defer_expiry(void *context, const QcPastRow *row)
 {
 	JobKey		key = history_key_of(row);
-	TriedExpiry *expiry = hash_search(context, &key, HASH_FIND, nullptr);
+	Expiry	   *expiry = hash_search(context, &key, HASH_FIND, nullptr);
 
 	if (expiry != nullptr)
 		expiry->event.at = Max(expiry->event.at, row->at);
 	return false;
 }
 
+static void
+history_hold_expiry(Expiries *held, QcPastRow event)
+{
+	MemoryContext caller = MemoryContextSwitchTo(held->memory);
+	JobKey		key = history_key_of(&event);
+
+	if (held->jobs == nullptr)
+	{
+		HASHCTL		sizes = {.keysize = sizeof(JobKey), .entrysize = sizeof(Expiry), .hcxt = held->memory};
+
+		held->jobs = hash_create("qlog expired jobs", 16, &sizes, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+		held->since = event.at;
+	}
+	event.group = history_copy_name(event.group);
+	event.partition = history_copy_name(event.partition);
+	((Expiry *) hash_search(held->jobs, &key, HASH_ENTER, nullptr))->event = event;
+	held->since = Min(held->since, event.at);
+	MemoryContextSwitchTo(caller);
+}
+
 /*
- * Pass on a table of TriedExpiry, of which none is before `since`. A job whose attempt has outlasted its time to live
- * expires at the end of that attempt. Only the history has that time, perhaps in a row that the caller has not asked for.
+ * Pass the held expiries on, and forget them. A job whose delivery has outlasted its time to live expires at the end of that
+ * delivery. Only the history has that time, perhaps in a row that the caller has not asked for.
  * The sort puts the expiry behind that row, because its kind is higher.
  */
 static void
-history_add_tried(const HistoryCall *history, HTAB *tried, int64 since, QcPastVisitor consider, void *search)
+history_pass_expiries(const HistoryCall *history, Expiries *held, QcPastVisitor consider, void *search)
 {
 	const QlogPastQuery *asked = history->query;
 	QlogPastQuery returns = {.kinds = RETURNS, .flags = QC_PAST_LISTED, .queue = asked->queue, .id = asked->id, .dedup = asked->dedup,
-		.partition = asked->partition, .since = Max(since, asked->since), .until = PG_INT64_MAX, .accepts = history_defer_expiry, .context = tried};
+		.partition = asked->partition, .since = Max(held->since, asked->since), .until = PG_INT64_MAX,
+		.accepts = history_defer_expiry, .context = held->jobs};
 	HASH_SEQ_STATUS walk;
 
-	if (hash_get_num_entries(tried) == 0)
+	if (held->jobs == nullptr)
 		return;
 	qlog_past_search(history->snapshot, &returns, nullptr);
-	hash_seq_init(&walk, tried);
-	for (const TriedExpiry *expiry; (expiry = hash_seq_search(&walk)) != nullptr;)
+	hash_seq_init(&walk, held->jobs);
+	for (const Expiry *expiry; (expiry = hash_seq_search(&walk)) != nullptr;)
 		consider(search, &expiry->event);
+	MemoryContextReset(held->memory);
+	held->jobs = nullptr;
 }
 
 /*
@@ -228,9 +263,7 @@ history_add_expired(void *context, QcPastVisitor consider, void *search)
 	QlogQueue	queue;
 	QlogListed	listed;
 	QlogBacklog *scan;
-	HASHCTL		sizes = {.keysize = sizeof(JobKey), .entrysize = sizeof(TriedExpiry), .hcxt = CurrentMemoryContext};
-	HTAB	   *tried;
-	int64		tried_since = PG_INT64_MAX;
+	Expiries	held = {0};
 
 	if (filter.ids.given)
 		id = (QlogName) {(const char *) PG_GETARG_UUID_P(ARG_MESSAGE_ID)->data, QC_ID_SIZE};
@@ -245,31 +278,24 @@ history_add_expired(void *context, QcPastVisitor consider, void *search)
 	qlog_queue_require(qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE)), &queue);
 	if (queue.options.value[QC_OPT_HISTORY] == 0 || !qlog_list_get(queue.id, &listed) || listed.damaged)
 		return;
-	tried = hash_create("qlog expired jobs", 16, &sizes, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+	held.memory = AllocSetContextCreate(CurrentMemoryContext, "qlog expired jobs", ALLOCSET_DEFAULT_SIZES);
 	scan = qlog_backlog_begin(&listed, &filter);
 	for (const QlogBacklogRow *row; (row = qlog_backlog_next(scan)) != nullptr;)
 	{
 		QcPastRow	event = {.kind = QC_PAST_EXPIRED, .flags = QC_PAST_LISTED, .queue = history->call.scope.only->past_id,
 			.dedup = qc_past_dedup(&row->message), .group = {(const uint8 *) row->group.text, row->group.len},
 			.partition = qlog_event_str(row->partition.text, row->partition.len), .at = row->message.expires_at};
-		JobKey		key;
 
-		memcpy(event.id, row->message.id, QC_ID_SIZE);
+		/* The push may have outlasted the time to live, and must come first. */
 		if (row->attempt == 0)
-		{
-			/* The push may have outlasted the time to live, and must come first. */
 			event.at = Max(event.at, row->visible_at);
-			consider(search, &event);
-			continue;
-		}
-		key = history_key_of(&event);
-		event.group = history_copy_name(event.group);
-		event.partition = history_copy_name(event.partition);
-		((TriedExpiry *) hash_search(tried, &key, HASH_ENTER, nullptr))->event = event;
-		tried_since = Min(tried_since, event.at);
+		memcpy(event.id, row->message.id, QC_ID_SIZE);
+		history_hold_expiry(&held, event);
+		if (hash_get_num_entries(held.jobs) == EXPIRIES_MAX)
+			history_pass_expiries(history, &held, consider, search);
 	}
-	history_add_tried(history, tried, tried_since, consider, search);
-	hash_destroy(tried);
+	history_pass_expiries(history, &held, consider, search);
+	MemoryContextDelete(held.memory);
 }
 
 /* QcPastVisitor: return a row of queue_history. A death without an error gets the server's reason, which quotes nothing. */

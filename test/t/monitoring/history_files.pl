@@ -198,6 +198,22 @@ is(expiries("outcomes => '{expired}'"), $expiries, 'a later search finds the sam
 is(expiries("until => '$failed_at'"), "$ends[0], $ends[1], $ends[1]", 'the end of the period does not move an expiry');
 is(expiries("since => '$failed_at'"), $failed_at, 'nor does its beginning');
 
+# These deliveries outlast the time to live, but cost no attempt. The last job is the second of a batch with one key.
+$node->sql(q{select queue_create('free'), queue_push('free', '0', 'p')});
+my @free = map { $node->sql("select queue_push('free', '1', '$_', ttl => '30 min')") } qw(a b p);
+my %leases = map { $_ => $node->sql("select min(lease_id) from queue_pop('free', 2, partition => '$_', lease => '1 h')") } qw(a b p);
+advance('31 min');
+$node->sql("select queue_release($leases{a}, delay => '1 h'); select queue_fail($leases{b}, sqlstate => '40001')");
+advance('31 min');
+$node->poll_sql("select count(*) from queue_history('free', '$free[2]', outcomes => '{lease expired}')", 1);
+is_deeply([ map { $node->sql("select string_agg(outcome, ', '), count(distinct ended_at) from queue_history('free', '$_')") } @free ],
+	[ map { "$_, expired|1" } 'postponed', 'conflict', 'lease expired' ], 'an expiry also follows a delivery that cost no attempt');
+
+$node->sql(q{select queue_create('many'); select count(*) from queue_push_batch('many', array_fill('1'::text, '{50001}'), ttl => '1 min')});
+advance('2 min');
+is($node->sql(q{select count(distinct message_id), count(*) from queue_history('many', partition => '', batch => 60000) where outcome = 'expired'}),
+	'50001|50001', 'more expiries than a search holds at once come once each');
+
 $node->sql(q{alter system set qlog.history_max_size = 0; select pg_reload_conf()});
 advance('1 min');
 job('not wanted', 'ack');
