@@ -5,11 +5,12 @@
 'use strict';
 
 // As queue_next writes a message, whatever the settings of the session are.
+// From PostgreSQL 18 on, the name 'UTC' would mean the session's zone if that is like UTC+3.
 const MESSAGE = String.raw`json_build_object(
   'queue', queue, 'message_id', message_id, 'partition', partition, 'attempt', attempt,
   'payload', payload, 'payload_bytes', E'\\x' || encode(payload_bytes, 'hex'),
   'headers', headers, 'dedup_id', dedup_id,
-  'pushed_at', to_char(pushed_at AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"'))`;
+  'pushed_at', to_char(pushed_at AT TIME ZONE INTERVAL '0', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"'))`;
 
 /**
  * Returns a statement with the result of queue_next, which has the messages even if they are back.
