@@ -33,7 +33,7 @@ $node->sql("select queue_push('mail', to_json(repeat('x', $PAYLOAD_BYTES)), '$_'
 $node->sql(q{select count(queue_push('mail', to_json(repeat('x', 1000)), (n % 20)::text)) from generate_series(1, 1000) n})
   foreach 1 .. 5;
 my $log = $node->log_dir($node->sql('select log_id from qlog_queues'));
-$node->wait_until(sub { -e "$log/r00000005.qidx" }, 'the closed files have indexes');
+$node->wait_until(sub { !grep { !-e "$log/r0000000$_.qidx" } 1 .. 6 }, 'the closed files have indexes');
 
 is(payloads_read(), 0, 'beside a dead letter, the view reads no large payload');
 is($node->sql(q{select queue_redrive('mail', only_group => true)}), 1, 'the dead letter is redriven');
