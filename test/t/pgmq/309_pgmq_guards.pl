@@ -98,6 +98,9 @@ $node->sql('create trigger mine after insert on pgmq.a_a for each row execute fu
 my $standby = QlogLine::standby('standby', $node);
 $node->sql(q{select pgmq.create('d'); select pgmq.send('d', '1', 3600)});
 $standby->poll_sql(q{select delayed = 1 from qlog_stat_queues where queue = 'd'});
+
+# A checkpoint would wait for the stopped session, and a dump waits for a checkpoint that is under way.
+$node->freeze('qlog checkpointer');
 my $held = $node->stop_at('after-wal-insert', q{begin; insert into t values (1); select pgmq.send('h', '5'); commit});
 
 sub dumped_messages { return join ' ', sort(run_tool($_[0], qw(pg_dump postgres))->{output} =~ /^message\t([dh])\t/mg) }
@@ -106,6 +109,7 @@ is(dumped_messages($node), 'd h h h h', 'a dump does not wait for that entry');
 $node->sql('select pg_switch_wal()');
 $node->wait_for_catchup($standby, 'replay', $node->lsn('flush'));
 is(dumped_messages($standby), 'd h h h h', 'a standby does not wait for a commit that may never come');
+$node->thaw;
 let_go($held);
 
 done_testing();
