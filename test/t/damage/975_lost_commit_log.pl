@@ -35,7 +35,9 @@ rename $segment, $node->basedir . '/segment' or die "rename: $!";
 
 my $copy = QlogCopy::of('copy', $node->data_dir);
 $node->start;
-like(QlogCopy::error($node), qr{58030: qlog is out of service\nDETAIL:  Could not access status of transaction .*"pg_xact/0002".*[^.]\.$}m,
+
+# The words are PostgreSQL's, and version 19 has changed their order.
+like(QlogCopy::error($node), qr{58030: qlog is out of service\nDETAIL:  Could not (?=.*status of transaction).*"pg_xact/0002".*[^.]\.$}m,
 	'the start is refused with a sentence that names the file');
 $node->stop;
 rename $node->basedir . '/segment', $segment or die "rename: $!";
@@ -44,7 +46,7 @@ is($node->sql($messages), '1 2', 'with the file back, the committed message is t
 $node->stop;
 
 $copy->start;
-like(QlogCopy::error($copy), qr/Could not access status of transaction/, 'a copy is refused too');
+like(QlogCopy::error($copy), qr/Could not access (?:commit )?status of transaction/, 'a copy is refused too');
 QlogCopy::give_up($copy);
 is($copy->sql($messages), '1', 'qlog.allow_gap gives up that transaction alone');
 ok($copy->log_contains(qr/queue work of transaction \d+ is given up/), 'and the server log says so');
